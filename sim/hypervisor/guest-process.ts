@@ -4,7 +4,9 @@
  * received. Operations run lazily when the memory is accessed, as many as the elapsed time allows,
  * so a VM costs no events.
  */
+
 import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
+import type { ParkingProgress } from '../../src/ports/storage-handover.ts';
 import type { SimHost } from '../world/world.ts';
 import type { SimRamFile } from './direct/ram-file.ts';
 import { BlockLayer } from './disk/block-layer.ts';
@@ -67,6 +69,8 @@ export class GuestProcess implements GuestInstance {
   #throttlePercent = 0;
   readonly #exitListeners = new Set<() => void>();
   #isAlive = true;
+  /** Its parking record, which is in the host's memory. */
+  parkingProgress: ParkingProgress | null = null;
   #isFrozen = false;
   #isBlocked = false;
   #runs = false;

@@ -56,6 +56,7 @@ export interface StorageHandover {
 /** What a handover needs from the kernel that runs a QEMU. */
 export interface HandoverStorageControl {
   readonly tpm: TpmControl;
+  readonly parkingRecord: ParkingRecord;
   /** Resolves one of QEMU's file names. */
   resolve(file: string): string;
   /** Writes the host's page cache of these open files to their storage. */
@@ -69,6 +70,19 @@ export interface HandoverStorageControl {
   readonly cephStaleClientMs: number;
   /** Lets the Ceph client of the frozen process run, and nothing else. That outlives the agent. */
   thawCephClientOnly(done: Completion<void>): void;
+}
+
+/** How far dwcp has parked a QEMU. It outlives the agent, and never waits for a disk or fails. */
+export interface ParkingRecord {
+  /** Null unless parking has begun. */
+  read(): ParkingProgress | null;
+  write(progress: ParkingProgress | null): void;
+}
+
+export interface ParkingProgress {
+  readonly wasRunning: boolean;
+  /** QEMU has ended all its I/O, and has given up its images. */
+  readonly isReleased: boolean;
 }
 
 /** The process that emulates a QEMU's TPM. Each call is idempotent, and does nothing if there is none. */

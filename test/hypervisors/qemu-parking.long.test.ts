@@ -8,6 +8,7 @@ import {
   readFileSync,
   realpathSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -166,6 +167,20 @@ for (const suite of [['--suite', 'bookworm'], []]) {
     await assert.rejects(park(unflushed), /inactivate/);
     await unpark(unflushed);
     assert.equal(await statusOf(unflushed), 'io-error');
+  });
+
+  test(`QEMU ${version}: a VM is parked without a write to the data directory, but not while a signal has stopped it`, async (t) => {
+    const { guest } = await startVm(t, qemu);
+    process.kill(guest.reference.pid, 'SIGSTOP');
+    await until(() => guest.process.isFrozen(), 'it has stopped');
+    await assert.rejects(park(guest), /a signal from outside/);
+    process.kill(guest.reference.pid, 'SIGCONT');
+    await until(() => !guest.process.isFrozen(), 'it continues');
+    const lastChange = () => statSync(guest.runDirectory, { bigint: true }).mtimeNs;
+    const changeBefore = lastChange();
+    await park(guest);
+    await unpark(guest);
+    assert.deepEqual([await statusOf(guest), lastChange()], ['running', changeBefore]);
   });
 
   test(`QEMU ${version}: the next agent finds a VM parked, and resumes it`, async (t) => {

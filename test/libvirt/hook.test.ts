@@ -192,6 +192,9 @@ test('while libvirt resets file owners after a stop, the hook makes writable sha
   assert.equal(readOnlyAfter('stopped release'), '');
   assert.equal(readOnlyAfter('stopped stopped prepare'), '');
   assert.equal(readOnlyAfter('stopped'), `${image}\n${nvram}\n`);
+  hook.preserveParkedImageOwners(UUID, ['/']);
+  assert.equal(readOnlyAfter('stopped'), `${image}\n${nvram}\nnfs-not\n`);
+  assert.equal(readOnlyAfter('release stopped'), `${image}\n${nvram}\n`);
 });
 
 for (const place of ['default', 'named']) {

@@ -25,6 +25,12 @@ export function simProcessStorage(
   return {
     // The model has no TPM.
     tpm: { requireReleasable: succeed, freeze: succeed, thaw: succeed, kill: succeed },
+    parkingRecord: {
+      read: () => processOf().parkingProgress,
+      write: (progress) => {
+        processOf().parkingProgress = progress;
+      },
+    },
     resolve: (file) => file,
     flush,
     confirmReleased: (done) => {

@@ -71,7 +71,7 @@ export class LibvirtMachine {
               : failed(connectionEndedError()),
           ),
       },
-      hook: { preserveImageOwners: () => {} },
+      hook: { preserveImageOwners: () => {}, preserveParkedImageOwners: () => {} },
       records: openDomainRecords(
         storageOf(guests.host).records,
         `${dataDirOf(guests.host)}/domains`,

@@ -61,8 +61,6 @@ function filesOf(qemu: SimQemu): GuestFiles {
     savedMigrationSettings: () => run.savedMigrationSettings(),
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
-    parkedFrom: () => run.parkedFrom(),
-    recordParkedFrom: (state) => run.recordParkedFrom(state),
     placeFilesAndChownImages: (done) => done(),
     release: () => {
       run.release();

@@ -1,5 +1,5 @@
 /** The drivers' records become unreadable, and the operator follows "A damaged record" in the manual. */
-import { PARKED_FILE, PAUSE_CAUSE_FILE } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { PAUSE_CAUSE_FILE } from '../../../src/hypervisors/qemu/run-directory.ts';
 import { STAGED_SUFFIX } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { runRecordsOf } from '../../hypervisor/qemu/run-directory.ts';
@@ -27,8 +27,8 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   if (op.chance(50)) records.failing.add(path);
   else records.texts.set(path, '');
   for (const { process } of site.copies.on(host))
-    for (const file of [PAUSE_CAUSE_FILE, PARKED_FILE])
-      if (path === `${runRecordsOf(process).directory}/${file}`) site.unknownPauses.add(process);
+    if (path === `${runRecordsOf(process).directory}/${PAUSE_CAUSE_FILE}`)
+      site.unknownPauses.add(process);
   site.damaged.add(host);
   site.world.sometimes(`a record in ${path.split('/')[3]} was damaged`);
   let isDeleted = false;

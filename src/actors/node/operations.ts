@@ -199,11 +199,12 @@ export class OperatorCommands {
     { type, guestName, done }: NodeMessage & { type: 'park' | 'unpark' },
     context: NodeContext,
   ): void {
-    const { guests, sessions } = this.#dependencies;
+    const { guests, sessions, options } = this.#dependencies;
     const guest = guests.get(guestName)?.guest;
     if (guest === undefined) return this.#refuseUnmanaged(guestName, done, context);
-    context.effect(() => guest.parking[type](done));
-    if (type === 'unpark') return;
+    if (type === 'unpark') return context.effect(() => guest.parking.unpark(done));
+    const isSwitchoverRecorded = options.view.guests.get(guestName)?.state === 'outcomeUnknown';
+    context.effect(() => guest.parking.park(done, isSwitchoverRecorded));
     const reason = parkedError(guestName, 'migrate');
     sessions.sourceSessionOf(guestName)?.ref.tell({ type: 'cancel', reason, done: () => {} });
   }

@@ -7,11 +7,8 @@ import { lstatSync, mkdirSync, readlinkSync, symlinkSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 
 const SOCKET_PATH_BYTES_MAX = 107;
-/**
- * The directory for the symlinks. Only this user can write there, and like the VMs it lasts until
- * the host reboots.
- */
-const SYMLINK_DIRECTORY =
+/** It is in memory, and only this user can write there. Like the VMs it lasts until the host reboots. */
+export const MEMORY_DIRECTORY: string =
   process.getuid?.() === 0 ? '/run/dwcp-data' : `/run/user/${process.getuid?.()}/dwcp-data`;
 
 /**
@@ -23,11 +20,11 @@ export function shortenViaSymlink(dataDir: string, longestSocketSubpath: string)
     return dataDir;
   const target = resolve(dataDir);
   const link = join(
-    SYMLINK_DIRECTORY,
+    MEMORY_DIRECTORY,
     createHash('sha256').update(target).digest('hex').slice(0, 16),
   );
   try {
-    mkdirSync(SYMLINK_DIRECTORY, { recursive: true, mode: 0o700 });
+    mkdirSync(MEMORY_DIRECTORY, { recursive: true, mode: 0o700 });
     if (lstatSync(link, { throwIfNoEntry: false }) === undefined) symlinkSync(target, link);
     return link;
   } catch {
@@ -39,7 +36,7 @@ export function shortenViaSymlink(dataDir: string, longestSocketSubpath: string)
 
 /** The inverse of {@link shortenViaSymlink}: resolves the short symlink in a path. */
 export function expandShortSymlink(path: string): string {
-  if (!path.startsWith(`${SYMLINK_DIRECTORY}/`)) return path;
-  const [link = '', ...remainingSegments] = relative(SYMLINK_DIRECTORY, path).split('/');
-  return join(readlinkSync(join(SYMLINK_DIRECTORY, link)), ...remainingSegments);
+  if (!path.startsWith(`${MEMORY_DIRECTORY}/`)) return path;
+  const [link = '', ...remainingSegments] = relative(MEMORY_DIRECTORY, path).split('/');
+  return join(readlinkSync(join(MEMORY_DIRECTORY, link)), ...remainingSegments);
 }

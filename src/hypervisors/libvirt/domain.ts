@@ -7,12 +7,7 @@ import type {
   HostProcess,
   LibvirtDriverHost,
 } from '../../ports/libvirt/host.ts';
-import type {
-  IgnoreSharedGuard,
-  ParkedFrom,
-  QmpArguments,
-  Throttle,
-} from '../../ports/vmm/process.ts';
+import type { IgnoreSharedGuard, QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import type { ExceededThreshold } from '../../ports/write-watch.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
@@ -69,9 +64,8 @@ export class Domain implements DomainQemu {
     return this.host.records.read(this.id.name) ?? this.id;
   }
 
-  get parkedFrom(): ParkedFrom | null {
-    const { parked } = this.record;
-    return parked?.pid === this.pid ? parked.from : null;
+  get isParked(): boolean {
+    return this.process.storage.parkingRecord.read() !== null;
   }
 
   get isFreezingOrFrozen(): boolean {

@@ -98,9 +98,7 @@ export function updateRecord(
   changes: Partial<DomainRecord>,
 ): void {
   const record = { ...records.read(name), ...changes, name, uuid };
-  const { sharedDisks, sharedImages = [], parked } = record;
-  const parkedFiles = parked !== undefined && parked.pid === record.pid ? parked.files : [];
-  if (sharedDisks !== undefined)
-    hook.preserveImageOwners(uuid, [...sharedDisks, ...sharedImages, ...parkedFiles]);
+  const { sharedDisks, sharedImages = [] } = record;
+  if (sharedDisks !== undefined) hook.preserveImageOwners(uuid, [...sharedDisks, ...sharedImages]);
   records.write(record);
 }

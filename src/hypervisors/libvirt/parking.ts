@@ -19,16 +19,14 @@ export function domainParking(domain: Domain, isBusy: () => boolean): Parking {
     storage: process.storage,
     execute: (command, args, done) =>
       domain.askPastLatch((libvirt, next) => libvirt.qmp(id, command, args, next), done),
-    isFrozen: () => domain.isFreezingOrFrozen || process.isFrozen(),
+    isFreezingForSwitchover: () => domain.isFreezingOrFrozen,
+    isFrozen: () => process.isFrozen(),
     freeze: (done) => process.freeze(done),
     thaw: () => process.thaw(),
     liftThrottle: () => process.liftThrottle(),
-    parkedFrom: () => domain.parkedFrom,
-    recordParkedFrom: (from) => {
-      // Another host may write to any of its files by the time that this QEMU ends.
-      const files = ['/', ...process.openFiles()];
-      domain.updateRecord({ parked: from === null ? undefined : { from, pid: domain.pid, files } });
-    },
+    // Another host may write to any of its files by the time that this QEMU ends.
+    onParkedChanged: (isParked) =>
+      host.hook.preserveParkedImageOwners(id.uuid, isParked ? ['/', ...process.openFiles()] : []),
     *settle() {
       // libvirtd runs calls in any order, and would hang if a job ended while QEMU is frozen.
       if (isBusy() || domain.hasPendingCalls) return null;

@@ -37,7 +37,7 @@ type LibvirtRequest = (libvirt: LibvirtConnection, done: Completion<void>) => vo
 export function* removeDomain(domain: Domain, isKnownMigrationSource = false): Steps<void> {
   const { host, id } = domain;
   const { incoming, outgoing } = domain.record;
-  const isFrozenForSwitchover = domain.isFrozen() && domain.parkedFrom === null;
+  const isFrozenForSwitchover = domain.isFrozen() && !domain.isParked;
   // An agent that has restarted since the freeze only kills the VM.
   const isMigrationSource =
     isKnownMigrationSource || (outgoing !== undefined && isFrozenForSwitchover);
@@ -55,9 +55,8 @@ export function* removeDomain(domain: Domain, isKnownMigrationSource = false): S
 }
 
 function* killQemu(domain: Domain, isArriving: boolean): Steps<void> {
-  const { id, job, process, host } = domain;
+  const { id, job, process, host, isParked } = domain;
   const isFrozen = process.isFrozen();
-  const isParked = domain.parkedFrom !== null;
   // Before QEMU, or libvirtd would ask the frozen swtpm to save its state, and wait for it.
   if (isParked) yield* tryCall<void>((done) => process.storage.tpm.kill(done));
   const request: LibvirtRequest = (libvirt, done) => {

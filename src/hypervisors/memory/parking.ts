@@ -12,7 +12,7 @@ export function memoryParkingSteps(
   let mustResume = false;
   return {
     wasParked: false,
-    isFrozen: () => process.isFrozen(),
+    freezeKind: () => (process.isFrozen() ? 'drained' : 'none'),
     pause: (done) =>
       process.isRunning((isRunning) => {
         if (!isRunning.ok) return done(isRunning);

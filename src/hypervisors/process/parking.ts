@@ -1,6 +1,7 @@
 /** Runs a VM's `ParkingLatch` with the steps of its driver. */
 import type { GuestParking } from '../../ports/hypervisor.ts';
 import {
+  type FreezeKind,
   type ParkingEffect,
   type ParkingInput,
   ParkingLatch,
@@ -17,8 +18,7 @@ export interface ParkingSteps extends Readonly<Record<ParkingStep, Operation>> {
   /** An earlier agent has left a record that it began to park the VM. */
   readonly wasParked: boolean;
   forget(): void;
-  /** The process is frozen, or a migration has begun to freeze it. */
-  isFrozen(): boolean;
+  freezeKind(): FreezeKind;
 }
 
 export class Parking implements GuestParking {
@@ -60,9 +60,11 @@ export class Parking implements GuestParking {
     if (this.isParked) yield* call<void>((done) => this.unpark(done));
   }
 
-  park(done: Completion<void>): void {
+  park(done: Completion<void>, isSwitchoverRecorded = false): void {
     this.#parkWaiters.push(done);
-    this.#send({ type: 'park', isFrozen: this.#steps.isFrozen() });
+    const freeze = this.#steps.freezeKind();
+    const isExplained = freeze === 'unexplained' && isSwitchoverRecorded;
+    this.#send({ type: 'park', freeze: isExplained ? 'drained' : freeze });
   }
 
   unpark(done: Completion<void>): void {

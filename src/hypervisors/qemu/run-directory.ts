@@ -10,7 +10,7 @@ import type { SavedMigrationSettings } from '../../ports/qemu/guest.ts';
 import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import { monitorsSchema } from '../../ports/qemu/process-setup.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
-import { type ParkedFrom, type PauseCause, settingsSchema } from '../../ports/vmm/process.ts';
+import { type PauseCause, settingsSchema } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Parsed } from '../../util/input/json.ts';
 import { PARSE_OPTIONS } from '../../util/input/validate.ts';
@@ -45,7 +45,6 @@ const GUEST_RECORD_FILE = 'guest.json';
 const RELEASED_RECORD_FILE = 'released.json';
 const NOT_ORPHAN_MARKER_FILE = 'protected';
 export const PAUSE_CAUSE_FILE = 'standing';
-export const PARKED_FILE = 'parked';
 const SAVED_SETTINGS_FILE = 'settings.json';
 
 /** The records in one run directory. */
@@ -137,18 +136,6 @@ export class RunDirectoryRecords {
     // Replacing a file can take milliseconds, and the switchover mostly repeats the same cause.
     if (valueIfPresent(this.#read(PAUSE_CAUSE_FILE, String)) === cause) return;
     this.#files.write(this.#path(PAUSE_CAUSE_FILE), cause);
-  }
-
-  /** A record that cannot be read never makes a VM run. */
-  parkedFrom(): ParkedFrom | null {
-    const read = this.#read(PARKED_FILE, String);
-    if (read.type === 'absent') return null;
-    return valueIfPresent(read) === 'running' ? 'running' : 'paused';
-  }
-
-  recordParkedFrom(state: ParkedFrom | null): void {
-    if (state === null) this.#files.remove(this.#path(PARKED_FILE));
-    else this.#files.write(this.#path(PARKED_FILE), state);
   }
 
   savedMigrationSettings(): SavedMigrationSettings | null {

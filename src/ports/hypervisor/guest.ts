@@ -53,9 +53,10 @@ export interface GuestParking {
   readonly isParked: boolean;
   /**
    * Pauses the VM, flushes and releases its storage, and freezes it. After a success the process
-   * writes nothing more, even when it is killed. Idempotent.
+   * writes nothing more, even when it is killed. Idempotent. Fails for a process that is frozen
+   * for no reason that the driver knows, unless an earlier agent has recorded its switchover.
    */
-  park(done: Completion<void>): void;
+  park(done: Completion<void>, isSwitchoverRecorded?: boolean): void;
   /** Leaves the VM as it would be without `park`. This host must own the VM. Idempotent. */
   unpark(done: Completion<void>): void;
 }

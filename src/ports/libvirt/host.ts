@@ -9,7 +9,7 @@ import type { HandoverStorageControl } from '../storage-handover.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmetNeeds } from '../vmm/needs.ts';
-import type { IgnoreSharedGuard, ParkedFrom, QemuProcess, Throttle } from '../vmm/process.ts';
+import type { IgnoreSharedGuard, QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
 import type {
   RamBlock,
@@ -89,6 +89,8 @@ export interface HookState extends Pick<DomainHook, 'problem'> {
    * alone when its QEMU ends. Throws when the disk is full.
    */
   preserveImageOwners(uuid: string, paths: readonly string[]): void;
+  /** The same for further paths, until this QEMU ends. It never waits for a disk or fails. */
+  preserveParkedImageOwners(uuid: string, paths: readonly string[]): void;
 }
 
 /** A QEMU or a keeper. Neither is a child that the agent could wait for. */
@@ -131,15 +133,6 @@ export interface DomainRecord extends DomainId {
   readonly outgoing?: OutgoingDomainRecord | undefined;
   /** Set from before Prepare until the domain has arrived and is defined, or is discarded. */
   readonly incoming?: IncomingDomainRecord | undefined;
-  /** Set from before the domain is paused until it is unparked. */
-  readonly parked?: ParkedDomainRecord | undefined;
-}
-
-export interface ParkedDomainRecord {
-  readonly pid: number;
-  readonly from: ParkedFrom;
-  /** The files and directories whose owners libvirt must leave alone when this QEMU ends. */
-  readonly files: readonly string[];
 }
 
 export interface OutgoingDomainRecord {

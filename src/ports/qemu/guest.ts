@@ -14,7 +14,7 @@ import type { DigestKey } from '../memory.ts';
 import type { PageOperations } from '../memory-process.ts';
 import type { OpenImage } from '../ownership/history.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
-import type { MigrationSettings, ParkedFrom } from '../vmm/process.ts';
+import type { MigrationSettings } from '../vmm/process.ts';
 import type {
   RamBlock,
   RamDigestsWithCoverage,
@@ -36,9 +36,6 @@ export interface GuestFiles {
   savedMigrationSettings(): SavedMigrationSettings | null;
   saveMigrationSettings(settings: MigrationSettings): void;
   forgetMigrationSettings(): void;
-  /** Null unless the VM is parked. */
-  parkedFrom(): ParkedFrom | null;
-  recordParkedFrom(state: ParkedFrom | null): void;
   /**
    * Puts the operator's sockets and pid file at their paths, and gives QEMU's user its
    * images. The VM runs without these, so it never fails.

@@ -42,9 +42,6 @@ export type PauseCause =
   /** dwcp paused the VM, or the VM is arriving and has not run yet. */
   | 'stopped';
 
-/** What a parked VM was before. The values are stored. */
-export type ParkedFrom = 'running' | 'paused';
-
 export const THROTTLE_LEASE_MS = 5_000;
 
 export interface Throttle {

@@ -18,19 +18,24 @@ type Phase =
 
 const AFTER_UNPARK = ['reacquire', 'free'] as const;
 const TRANSITIONS: Transitions<Phase> = {
-  free: ['pause', 'freeze', ...AFTER_UNPARK],
+  free: ['pause', 'freeze', 'held', ...AFTER_UNPARK],
   pause: ['release', 'held', ...AFTER_UNPARK],
   release: ['freeze', 'held', ...AFTER_UNPARK],
   freeze: ['confirm', 'held', ...AFTER_UNPARK],
   confirm: ['held', ...AFTER_UNPARK],
-  held: ['pause', 'freeze', ...AFTER_UNPARK],
+  held: ['pause', 'freeze', 'held', ...AFTER_UNPARK],
   reacquire: ['resume', 'pause', ...AFTER_UNPARK],
   resume: ['pause', ...AFTER_UNPARK],
 };
 
+/**
+ * - `drained`: dwcp has frozen the process, or has begun to, after its last I/O had ended.
+ * - `unexplained`: a signal from outside may have caught it with writes on their way.
+ */
+export type FreezeKind = 'none' | 'drained' | 'unexplained';
+
 export type ParkingInput =
-  /** `isFrozen` also covers a freeze for switchover that has only begun. */
-  | { readonly type: 'park'; readonly isFrozen: boolean }
+  | { readonly type: 'park'; readonly freeze: FreezeKind }
   | { readonly type: 'unpark' }
   /** The log has confirmed this host as owner, or a migration has been aborted. */
   | { readonly type: 'resumeRequested' }
@@ -75,7 +80,7 @@ export class ParkingLatch {
   step(input: ParkingInput): Effects {
     switch (input.type) {
       case 'park':
-        return this.#park(input.isFrozen);
+        return this.#park(input.freeze);
       case 'unpark':
         return this.#unpark();
       case 'resumeRequested':
@@ -91,14 +96,20 @@ export class ParkingLatch {
     }
   }
 
-  #park(isFrozen: boolean): Effects {
+  #park(freeze: FreezeKind): Effects {
     this.#isParkWanted = true;
     const overtaken = [
       { type: 'postponeResume' },
       { type: 'unparked', outcome: failed(parkedError(this.#vm, 'resume')) },
     ] as const;
     if (!this.#phases.is('free', 'held')) return overtaken;
-    return [...overtaken, ...this.#run(isFrozen ? 'freeze' : 'pause')];
+    if (freeze !== 'unexplained')
+      return [...overtaken, ...this.#run(freeze === 'drained' ? 'freeze' : 'pause')];
+    // It is not thawed, because whoever stopped it may count on that. The guard discards its writes.
+    this.#phases.enter('held');
+    const what = `cannot park "${this.#vm}": a signal from outside dwcp has stopped its process`;
+    const outcome = failed(new DwcpError('ERR_DWCP_GUEST_STATE', what));
+    return [...overtaken, { type: 'parked', outcome }];
   }
 
   #unpark(): Effects {

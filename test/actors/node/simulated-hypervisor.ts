@@ -18,6 +18,7 @@ import type {
 import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
+import type { FreezeKind } from '../../../src/protocols/vms/parking.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
 /** One copy of a guest on one host. It stands in for the guest's process. */
@@ -134,7 +135,7 @@ export class SimulatedHypervisor implements Hypervisor {
       confirm: skip,
       reacquire: skip,
       forget: () => {},
-      isFrozen: () => copy.state === 'fenced',
+      freezeKind: (): FreezeKind => (copy.state === 'fenced' ? 'drained' : 'none'),
       pause: (done: Completion<void>) => become('paused', done),
       freeze: (done: Completion<void>) => become('fenced', done),
       resume: (done: Completion<void>) => become('running', done),

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { type ParkingInput, ParkingLatch } from '../../../src/protocols/vms/parking.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../../src/util/errors.ts';
 
-const PARK = { type: 'park', isFrozen: false } as const;
+const PARK = { type: 'park', freeze: 'none' } as const;
 const UNPARK = { type: 'unpark' } as const;
 const RESUME = { type: 'resumeRequested' } as const;
 const DONE = { type: 'stepEnded', outcome: succeeded(undefined) } as const;
@@ -44,7 +44,7 @@ test('park and unpark overtake each other between two steps', () => {
 test('unpark leaves a VM that a migration froze to that migration', () => {
   const steps = play(
     new ParkingLatch('vm', false),
-    { ...PARK, isFrozen: true },
+    { ...PARK, freeze: 'drained' },
     DONE,
     DONE,
     UNPARK,

@@ -8,6 +8,7 @@ import type { SimHost } from '../../../sim/index.ts';
 import type { Feature } from '../../../sim/operations/features.ts';
 import type { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script, wait } from '../../../sim/operations/operator/script.ts';
+import { whileCutOff } from '../../../sim/operations/tasks/leases.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { playStory, untilVmsRun } from './story.ts';
 
@@ -33,6 +34,12 @@ function* secondsFor(op: Operator, work: Script<unknown>): Script<number> {
   const startUs = op.site.world.nowUs;
   yield* work;
   return (op.site.world.nowUs - startUs) / 1e6;
+}
+
+/** The new agent finds the process frozen, and must know that dwcp did that. */
+function* parkAfterRestart(op: Operator, host: SimHost): Script {
+  yield* op.sleep(1);
+  assert.deepEqual(yield* send(op, host, 'park'), { ok: true, value: undefined });
 }
 
 function play(features: readonly Feature[], story: (op: Operator) => Script): void {
@@ -72,6 +79,19 @@ for (const [driver, features, isOld] of [
     });
   });
 
+  it(`${driver} is not parked while a signal from outside has stopped it`, () => {
+    play(features, function* (op) {
+      const copy = runningCopy(op);
+      copy.freeze();
+      const refused = yield* send(op, copy.simHost, 'park');
+      assert.match(refused.ok ? '' : refused.error.message, /a signal from outside/);
+      copy.thaw();
+      assert.ok((yield* send(op, copy.simHost, 'park')).ok);
+      op.site.machine(copy.simHost).stopAgent(0);
+      yield* whileCutOff(op, [copy.simHost], parkAfterRestart(op, copy.simHost));
+    });
+  });
+
   it(`${driver} is resumed by the next agent, whenever the one that parks or unparks it dies`, () => {
     play(features, function* (op) {
       const copy = Object.assign(runningCopy(op) as SimQemu, { isOld });
@@ -97,3 +117,17 @@ for (const [driver, features, isOld] of [
     });
   });
 }
+
+it('a VM that an earlier agent froze for switchover is parked', () => {
+  play([], function* (op) {
+    const host = runningCopy(op).simHost;
+    yield* wait<void>((resume) => {
+      op.site.journal.on('record', (_, { key, change, stage }) => {
+        if (key.startsWith('fence/') && change === 'put' && stage === 'done') resume();
+      });
+      perform(op.site.world, migrate(op, host), () => {});
+    });
+    op.site.machine(host).stopAgent(0);
+    yield* whileCutOff(op, [host], parkAfterRestart(op, host));
+  });
+});

@@ -10,7 +10,12 @@
 /** Has a file for each UUID, with the files and directories that are shared. Each ends in a slash. */
 export const SHARED_PATHS_DIRECTORY = 'shared';
 
-/** Shell functions. They use `$pipes`, `$uuid` and `$protected`, and read the rest of the domain's XML. */
+/** Such a list for a parked domain, in memory. The hook removes it once that QEMU has ended. */
+export function parkedPathsFileOf(root: string, uuid: string): string {
+  return `${root}/run/libvirt/dwcp-${uuid}.parked`;
+}
+
+/** Shell functions. They use `$pipes`, `$uuid`, `$parked` and `$protected`, and read the rest of the domain's XML. */
 export const IMAGE_OWNER_SHELL_FUNCTIONS: string = String.raw`unescape_xml() {
   sed "s/&lt;/</g; s/&gt;/>/g; s/&quot;/\"/g; s/&apos;/'/g; s/&amp;/\&/g"
 }
@@ -25,25 +30,31 @@ written_files() {
     /^    <\/(disk|nvram)>/ { g; /./p; }" | unescape_xml
 }
 
+shared_places() {
+  cat "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid" "$parked" 2>/dev/null
+}
+
 # The XML has only the name of a pool's volume. A migration has listed its path.
 with_volume_paths() {
   while IFS= read -r file; do
     case $file in /*) printf '%s\n' "$file"; continue ;; esac
-    while IFS= read -r place; do
+    shared_places | while IFS= read -r place; do
       case $place in */"$file"/) dirname "$place." ;; esac
-    done < "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid"
+    done
   done
 }
 
 is_shared() {
-  while IFS= read -r place; do
-    case $1/ in "$place"*) return 0 ;; esac
-  done < "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid"
-  return 1
+  shared_places | {
+    while IFS= read -r place; do
+      case $1/ in "$place"*) exit 0 ;; esac
+    done
+    exit 1
+  }
 }
 
 protect_owners() {
-  [ -s "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid" ] || return
+  [ -n "$(shared_places)" ] || return
   written_files | with_volume_paths | while IFS= read -r file; do
     is_shared "$file" && [ -f "$file" ] && [ -w "$file" ] || continue
     # libvirt counts the users of an image, and will miss this one's end. This makes it count afresh.
@@ -56,6 +67,7 @@ protect_owners() {
 }
 
 end_protection() {
+  [ ! -e "$parked" ] || rm -f "$parked"
   [ -e "$protected" ] || return
   while IFS=' ' read -r owner file; do
     # Where the hook may not mount, it can only undo libvirt's change.

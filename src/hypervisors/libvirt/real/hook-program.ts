@@ -4,7 +4,7 @@
  */
 import { MIGRATION_ID_ELEMENT } from '../../../protocols/libvirt/hook.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { IMAGE_OWNER_SHELL_FUNCTIONS } from './hook-owners.ts';
+import { IMAGE_OWNER_SHELL_FUNCTIONS, parkedPathsFileOf } from './hook-owners.ts';
 import { RESERVATION_SHELL_FUNCTIONS } from './hook-reservations.ts';
 import { STATE_SHELL_FUNCTIONS } from './hook-state.ts';
 import { ownTaintFileOf } from './monitor-taint.ts';
@@ -74,6 +74,7 @@ while IFS= read -r line; do
 done
 # Not in the data directory, whose disk may be full. A libvirtd that was killed sends no "release".
 protected=$root/run/libvirt/dwcp-$uuid.protected
+parked=${parkedPathsFileOf('$root', '$uuid')}
 tainted=${ownTaintFileOf('$root', '$uuid')}
 case $2 in prepare | release) end_protection; [ ! -e "$tainted" ] || rm -f "$tainted" ;; esac
 case $managed in

@@ -13,7 +13,7 @@ import { type Completion, DwcpError, type Outcome } from '../../../util/errors.t
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { readTextIfPresent } from '../../process/find.ts';
-import { SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
+import { parkedPathsFileOf, SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
 import {
   ALLOW_START_ANSWER,
   parseGuardedUuids,
@@ -82,12 +82,11 @@ export class RealHook implements DomainHook, HookState {
   }
 
   preserveImageOwners(uuid: string, sharedPaths: readonly string[]): void {
-    const file = join(this.#pipeDirectory, SHARED_PATHS_DIRECTORY, uuid);
-    const text = sharedPaths.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
-    if (readTextIfPresent(file) === text) return;
-    fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-    fs.writeFileSync(`${file}.new`, text);
-    fs.renameSync(`${file}.new`, file);
+    writePaths(join(this.#pipeDirectory, SHARED_PATHS_DIRECTORY, uuid), sharedPaths);
+  }
+
+  preserveParkedImageOwners(uuid: string, paths: readonly string[]): void {
+    attempt(() => writePaths(parkedPathsFileOf(libvirtRootOf(this.#socket), uuid), paths));
   }
 
   reserve(names: readonly string[], disks: readonly string[]): void {
@@ -229,4 +228,12 @@ function formatAnswerLine(outcome: Outcome<void>): string {
   if (outcome.ok) return ALLOW_START_ANSWER;
   const { message, hint } = outcome.error;
   return `${message}. ${hint ?? ''}`.replaceAll('\n', ' ');
+}
+
+function writePaths(file: string, paths: readonly string[]): void {
+  const text = paths.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
+  if (readTextIfPresent(file) === text) return;
+  fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
+  fs.writeFileSync(`${file}.new`, text);
+  fs.renameSync(`${file}.new`, file);
 }

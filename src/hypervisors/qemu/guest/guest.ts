@@ -82,10 +82,8 @@ export class QemuGuest implements Guest {
   #exitResult: { readonly error: DwcpError | null } | null = null;
 
   constructor(unlatched: QemuGuestDependencies) {
-    const { clock, files, memory } = unlatched;
-    const process = new LatchedProcess(unlatched.process, files, clock, (run) =>
-      memory.host.later(run),
-    );
+    const { clock, memory } = unlatched;
+    const process = new LatchedProcess(unlatched.process, clock, (run) => memory.host.later(run));
     const dependencies = { ...unlatched, process };
     this.parking = process.parking;
     this.reference = process.reference;

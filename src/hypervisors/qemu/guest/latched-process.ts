@@ -1,7 +1,6 @@
 /** A QEMU behind its parking latch. Everything of the driver that can let the VM run goes through here. */
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
-import type { GuestFiles } from '../../../ports/qemu/guest.ts';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import type { QemuProcess, QmpArguments, Throttle } from '../../../ports/vmm/process.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
@@ -38,18 +37,13 @@ export class LatchedProcess implements QemuProcess {
   readonly #qemu: QemuProcess;
   #isFreezing = false;
 
-  constructor(
-    qemu: QemuProcess,
-    files: GuestFiles,
-    clock: Clock,
-    later: (run: () => void) => void,
-  ) {
+  constructor(qemu: QemuProcess, clock: Clock, later: (run: () => void) => void) {
     this.#qemu = qemu;
     this.reference = qemu.reference;
     this.storage = qemu.storage;
     const { name } = qemu.reference;
-    const isFrozen = (): boolean => this.#isFreezing || qemu.isFrozen();
-    const steps = qemuParkingSteps(name, { ...parkable(qemu, files), isFrozen }, clock);
+    const isFreezingForSwitchover = (): boolean => this.#isFreezing;
+    const steps = qemuParkingSteps(name, { ...parkable(qemu), isFreezingForSwitchover }, clock);
     this.parking = new Parking(name, steps, later);
     // A frozen swtpm would never notice that its QEMU is gone.
     qemu.onExit(() => this.parking.isParked && qemu.storage.tpm.kill(() => {}));
@@ -80,7 +74,7 @@ export class LatchedProcess implements QemuProcess {
   }
 }
 
-function parkable(qemu: QemuProcess, files: GuestFiles): Omit<ParkableQemu, 'isFrozen'> {
+function parkable(qemu: QemuProcess): Omit<ParkableQemu, 'isFreezingForSwitchover'> {
   const ask = (command: string): Steps<unknown> => qmpSequenceSteps(qemu, runCommand(command));
   return {
     storage: qemu.storage,
@@ -88,8 +82,7 @@ function parkable(qemu: QemuProcess, files: GuestFiles): Omit<ParkableQemu, 'isF
     freeze: (done) => qemu.freeze(done),
     thaw: () => qemu.thaw(),
     liftThrottle: () => qemu.liftThrottle(),
-    parkedFrom: () => files.parkedFrom(),
-    recordParkedFrom: (state) => files.recordParkedFrom(state),
+    isFrozen: () => qemu.isFrozen(),
     *settle() {
       const migration = parseMigrationInfo(yield* ask('query-migrate'));
       const status = runStateOf(yield* ask('query-status'));

@@ -32,8 +32,6 @@ export function guestFiles(
     savedMigrationSettings: () => run.savedMigrationSettings(),
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
-    parkedFrom: () => run.parkedFrom(),
-    recordParkedFrom: (state) => run.recordParkedFrom(state),
     placeFilesAndChownImages: (done) => {
       const { args, monitors, pidFile } = record;
       const changes = [

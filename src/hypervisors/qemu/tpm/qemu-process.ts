@@ -3,7 +3,6 @@ import type { HandoverStorageControl } from '../../../ports/storage-handover.ts'
 import type { Completion } from '../../../util/errors.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { RealQemuProcess } from '../process.ts';
-import { RunDirectoryRecords } from '../run-directory.ts';
 import { findSwtpmOfQemu, killSwtpmOfQemu } from './record.ts';
 
 /** A QEMU that is parked and killed together with its swtpm, if it has one. */
@@ -15,8 +14,7 @@ export class QemuWithSwtpm extends RealQemuProcess {
   override kill(done: Completion<void>): void {
     // A migration kills its frozen copy once the VM is elsewhere. A parked VM's state stays current:
     // a takeover uses it in place.
-    const hasVmLeft =
-      this.isFrozen() && new RunDirectoryRecords(this.runDirectory).parkedFrom() === null;
+    const hasVmLeft = this.isFrozen() && this.storage.parkingRecord.read() === null;
     const swtpmEnded = killSwtpmOfQemu(this.runDirectory, this.reference.pid, hasVmLeft, () =>
       super.kill((outcome) => void swtpmEnded.then(() => done(outcome))),
     );

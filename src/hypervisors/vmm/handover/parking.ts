@@ -1,11 +1,12 @@
 /** The steps that park a QEMU, whichever driver manages it. */
 import type { Clock } from '../../../ports/clock.ts';
-import type { ParkedFrom, QemuProcess } from '../../../ports/vmm/process.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { reacquireImages, releaseImages } from '../../../protocols/vmm/handover/images.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { isPausedByDwcp, runStateOf } from '../../../protocols/vmm/status.ts';
+import type { FreezeKind } from '../../../protocols/vms/parking.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { attempt, call, runSteps, type Steps, sleep, trySteps } from '../../../util/steps.ts';
+import { call, runSteps, type Steps, sleep, trySteps } from '../../../util/steps.ts';
 import type { ParkingSteps } from '../../process/parking.ts';
 import { qmpSequenceSteps } from '../run-qmp-sequence.ts';
 
@@ -15,12 +16,14 @@ const UNPARK_RETRY_DELAY_MS = 1_000;
 
 /** A QEMU as its driver reaches it past the latch. */
 export interface ParkableQemu
-  extends Pick<QemuProcess, 'storage' | 'execute' | 'freeze' | 'thaw' | 'liftThrottle'>,
-    Pick<ParkingSteps, 'isFrozen'> {
-  /** Outlives the agent. Null unless the VM is parked. */
-  parkedFrom(): ParkedFrom | null;
-  /** Throws when the disk is full. */
-  recordParkedFrom(state: ParkedFrom | null): void;
+  extends Pick<
+    QemuProcess,
+    'storage' | 'execute' | 'isFrozen' | 'freeze' | 'thaw' | 'liftThrottle'
+  > {
+  /** A migration of this agent has frozen it, or has begun to. */
+  isFreezingForSwitchover(): boolean;
+  /** Called as parking begins, and after it has been undone. Must not wait for a disk. */
+  onParkedChanged?(isParked: boolean): void;
   /** Cancels any migration. Null while that may still pause or resume the VM, and then whether it runs. */
   settle(): Steps<boolean | null>;
   pause(): Steps<unknown>;
@@ -31,7 +34,19 @@ export interface ParkableQemu
 
 export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): ParkingSteps {
   const { storage } = qemu;
+  const record = storage.parkingRecord;
   let mustResume = false;
+
+  function freezeKind(): FreezeKind {
+    if (qemu.isFreezingForSwitchover()) return 'drained';
+    if (!qemu.isFrozen()) return 'none';
+    return record.read()?.isReleased ? 'drained' : 'unexplained';
+  }
+
+  function recordRelease(isReleased: boolean): void {
+    const progress = record.read();
+    if (progress !== null) record.write({ ...progress, isReleased });
+  }
 
   function* pause(): Steps<void> {
     // A VM that cannot be parked runs on until its deadline, which a renewal may still move.
@@ -48,7 +63,11 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
       yield* sleep(clock, MIGRATION_POLL_INTERVAL_MS);
     }
     // Recorded first, or the next agent would take the pause for an operator's.
-    qemu.recordParkedFrom(isRunning ? 'running' : (qemu.parkedFrom() ?? 'paused'));
+    record.write({
+      wasRunning: isRunning || record.read()?.wasRunning === true,
+      isReleased: false,
+    });
+    qemu.onParkedChanged?.(true);
     if (isRunning) yield* qemu.pause();
   }
 
@@ -57,6 +76,7 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
     yield* call<void>((done) => storage.tpm.thaw(done));
     yield* qmpSequenceSteps(qemu, releaseImages(vm));
     yield* call<void>((done) => storage.tpm.freeze(done));
+    recordRelease(true);
   }
 
   function* confirm(): Steps<void> {
@@ -68,11 +88,12 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
     yield* call<void>((done) => storage.tpm.thaw(done));
     qemu.thaw();
     mustResume = false;
-    const parkedFrom = qemu.parkedFrom();
-    if (parkedFrom === null) return;
+    const progress = record.read();
+    if (progress === null) return;
+    recordRelease(false);
     yield* qmpSequenceSteps(qemu, reacquireImages());
     const status = runStateOf(yield* qmpSequenceSteps(qemu, runCommand('query-status')));
-    mustResume = parkedFrom === 'running' && isPausedByDwcp(status, 'stopped');
+    mustResume = progress.wasRunning && isPausedByDwcp(status, 'stopped');
   }
 
   function* resume(): Steps<void> {
@@ -92,14 +113,17 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
   const run = (steps: () => Steps<void>) => (done: Completion<void>) =>
     runSteps(clock, steps(), done);
   return {
-    wasParked: qemu.parkedFrom() !== null,
-    isFrozen: () => qemu.isFrozen(),
+    wasParked: record.read() !== null,
+    freezeKind,
     pause: run(pause),
     release: run(release),
     freeze: (done) => qemu.freeze(done),
     confirm: run(confirm),
     reacquire: run(() => patiently(reacquire())),
     resume: run(() => patiently(resume())),
-    forget: () => void attempt(() => qemu.recordParkedFrom(null)),
+    forget: () => {
+      record.write(null);
+      qemu.onParkedChanged?.(false);
+    },
   };
 }

@@ -16,6 +16,7 @@ import {
 import { storage, withFile } from '../../storage/storage.ts';
 import { resolveImagePath } from '../inventory.ts';
 import { requireOpenFilesAnswer } from '../open-storage.ts';
+import { parkingRecordOf } from './parking-record.ts';
 import { type FindSwtpm, SwtpmControl } from './tpm.ts';
 
 const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
@@ -33,6 +34,7 @@ export function processStorage(
   const tpm = new SwtpmControl(findSwtpm);
   return {
     tpm,
+    parkingRecord: parkingRecordOf(identity),
     resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),
     flush: (files, done) => completeFromPromise(() => flushOpenFiles(pid, files), done),
     confirmReleased: (done) =>
