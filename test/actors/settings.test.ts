@@ -64,6 +64,13 @@ test('every default is valid, and every option of a host overrides its own setti
   }
 });
 
+test('a lease is never so short that an election pauses the protected VMs', () => {
+  const cluster = new Cluster({ group: () => ({ electionMs: 5_000 }) }, ['a']);
+  assert.equal(cluster.listed('a', 'failover.leaseMs')?.value, 25_000);
+  assert.equal(cluster.set('a', 'failover.leaseMs', 24_999), 'ERR_DWCP_USAGE');
+  assert.equal(cluster.set('a', 'failover.leaseMs', 25_000), 'done');
+});
+
 test('a setting reaches every host and one that joins later, until it is unset', () => {
   const cluster = new Cluster({}, VOTERS, ['x']);
   assert.equal(cluster.set('a', 'failover.leaseMs', 30_000), 'done');

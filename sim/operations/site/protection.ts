@@ -5,7 +5,7 @@ import type { Journal } from '../journal.ts';
 import { type GuardSite, SimGuard } from './guard.ts';
 
 /** Short ones, so that a run has time for several failovers. */
-export const LEASES_MS: readonly number[] = [4_000, 6_000, 12_000];
+export const LEASES_MS: readonly number[] = [5_000, 7_000, 12_000];
 const GRACES_MS = [500, 4_000, 8_000];
 const LATE_RENEWAL_PERMYRIAD = 400;
 

@@ -97,7 +97,8 @@ function spawnActors(
   const view = recoveredView(opened.recovery);
   const links = new PeerLinks();
   const { bootCount, formerIdentity } = opened.group.boot;
-  const groupDependencies = { ...dependencies, flags: view.flags };
+  const electionMs = options.group?.electionMs ?? NODE_DEFAULTS.electionMs;
+  const groupDependencies = { ...dependencies, flags: view.flags, electionMs };
   const spawnedGroup = spawnConsensusGroup(host, options, groupDependencies, opened.group, links);
   const { ownership, routes, eraChangeProposer, log, guard } = spawnedGroup;
   const onDemandLinks = new OnDemandLinks(host, {
@@ -117,7 +118,7 @@ function spawnActors(
     random: dependencies.random,
   };
   const overrides = overridesIn(options);
-  const settings = new ClusterSettings(commonDependencies, overrides);
+  const settings = new ClusterSettings({ ...commonDependencies, electionMs }, overrides);
   view.configuration = reportedConfiguration(overrides, options.fencing ?? {});
   view.settings = () => settings.effective;
   const { fencing, warn = options.log } = options;
@@ -300,7 +301,7 @@ function spawnActors(
 function spawnConsensusGroup(
   host: ActorHost,
   options: SpawnNodeOptions,
-  dependencies: SpawnNodeDependencies & Pick<NodeView, 'flags'>,
+  dependencies: SpawnNodeDependencies & Pick<NodeView, 'flags'> & { readonly electionMs: number },
   opened: OpenedGroup,
   links: PeerLinks,
 ): SpawnedGroup {
@@ -311,7 +312,6 @@ function spawnConsensusGroup(
     host: id,
     dataDir,
     report,
-    electionMs: groupOptions?.electionMs ?? NODE_DEFAULTS.electionMs,
     trust: groupOptions?.trust ?? 'all',
     quarantineAt: groupOptions?.quarantineAt ?? 0,
     send: (peer, envelope) => links.send(peer, envelope),

@@ -9,6 +9,7 @@ import {
   SETTINGS,
   type SettingKey,
   type SettingValues,
+  shortestLeaseMs,
   validSettings,
 } from '../../protocols/settings/table.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
@@ -28,6 +29,7 @@ export const SETTING_DOCUMENT_KIND: DocumentKind<SettingValue> = {
 interface SettingsDependencies extends ShelfDependencies {
   readonly applied: Pick<AppliedLog, 'machine' | 'hasCaughtUp' | 'stateAtLogEnd'>;
   readonly view: Pick<NodeView, 'hostRecordOf'>;
+  readonly electionMs: number;
 }
 
 interface ResolvedSettings {
@@ -106,6 +108,9 @@ export class ClusterSettings {
 
   /** `value` must be valid. */
   set(key: SettingKey, value: SettingValue | null, done: Completion<void>): void {
+    const { electionMs } = this.#dependencies;
+    if (key === 'failover.leaseMs' && value !== null && Number(value) < shortestLeaseMs(electionMs))
+      return done(failed(leaseTooShortError(electionMs)));
     const nextValue = () => {
       const refusal = value === null ? null : olderHostsRefusal(this.#dependencies.applied.machine);
       return refusal === null ? succeeded(value) : failed(refusal);
@@ -130,7 +135,11 @@ export class ClusterSettings {
     const known = this.#resolvedByDocuments.get(documents);
     if (known !== undefined) return known;
     const stored = validSettings((key) => documents.get(key));
-    const resolved = { stored, effective: { ...DEFAULT_SETTINGS, ...stored, ...this.#overrides } };
+    const effective = { ...DEFAULT_SETTINGS, ...stored, ...this.#overrides };
+    // The election timeout is in each host's file, and may have been raised since the lease was set.
+    const shortestMs = shortestLeaseMs(this.#dependencies.electionMs);
+    effective['failover.leaseMs'] = Math.max(effective['failover.leaseMs'], shortestMs);
+    const resolved = { stored, effective };
     this.#resolvedByDocuments.set(documents, resolved);
     return resolved;
   }
@@ -150,5 +159,12 @@ export function olderHostsRefusal({ format, upgrade }: OwnershipMachine): DwcpEr
   const what = `cannot store settings yet: dwcp 0.3.0 would ignore them, and no later release has run on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: "Upgrade and start the agents there, or remove a dead host with: dwcp group remove. Until then, use each host's configuration file.",
+  });
+}
+
+function leaseTooShortError(electionMs: number): DwcpError {
+  const what = `failover.leaseMs must be at least ${shortestLeaseMs(electionMs)}: with an election timeout of ${electionMs} ms, one election would pause every protected VM`;
+  return new DwcpError('ERR_DWCP_USAGE', what, {
+    hint: "Choose a longer lease, or first lower group.electionMs in every host's configuration file.",
   });
 }

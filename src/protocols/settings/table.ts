@@ -29,7 +29,7 @@ export const SETTINGS = {
   'failover.leaseMs': row({
     schema: integerInRange({ min: 2_000, max: 600_000 }),
     default: 20_000,
-    help: "How long a host's protected VMs may run without renewing their lease.",
+    help: "How long a host's protected VMs may run without renewing their lease. At least five times group.electionMs, which also raises the default.",
     hostOption: null,
   }),
   'fencing.afterMs': row({
@@ -108,6 +108,14 @@ export const SETTING_KEYS = Object.keys(SETTINGS) as readonly SettingKey[];
 export const DEFAULT_SETTINGS = Object.fromEntries(
   SETTING_KEYS.map((key) => [key, SETTINGS[key].default]),
 ) as SettingValues;
+
+/**
+ * An election takes up to two timeouts, and VMs are parked little more than half a lease after the
+ * leader has died. So with this lease one election pauses no VM, and two in a row kill none.
+ */
+export function shortestLeaseMs(electionMs: number): number {
+  return 5 * electionMs;
+}
 
 export function isSettingKey(key: string): key is SettingKey {
   return Object.hasOwn(SETTINGS, key);
