@@ -9,6 +9,9 @@ import type { GuestReference } from './hypervisor/guest.ts';
 
 export const DEFAULT_GUARD_SOCKET = '/run/dwcp-guard/socket';
 
+export const VMS_WITHOUT_AGENT_HINT =
+  'Its VMs keep running, but protected ones are paused and may fail over if it could not end its lease.';
+
 export interface Guard {
   /** The clock of the deadlines. It is the same for every agent of one boot, and counts a suspend. */
   nowUs(): number;

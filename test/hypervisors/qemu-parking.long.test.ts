@@ -195,7 +195,7 @@ for (const suite of [['--suite', 'bookworm'], []]) {
   test(`QEMU ${version}: a VM whose swtpm cannot release its lock is not parked, and keeps running with its locks`, async (t) => {
     const { guest, disk, tpm } = await startVm(t, qemu, true);
     await assert.rejects(park(guest), /its swtpm cannot release its lock/);
-    assert.ok(!guest.process.isFrozen());
+    assert.equal(await toPromise((done) => guest.state(done)), 'running');
     assert.equal(startSecondSwtpm(tpm), false);
     assert.match(String(spawnSync('qemu-io', ['-c', 'read 0 4k', disk]).stderr), /lock/);
     await unpark(guest);

@@ -32,6 +32,7 @@ import { NODE_DEFAULTS } from '../../api.ts';
 import type { DomainHandle, Domains } from '../../ports/domains.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
+import { VMS_WITHOUT_AGENT_HINT } from '../../ports/guard.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
 import type { Flags } from '../../ports/rollout.ts';
@@ -421,7 +422,7 @@ export class RunningNode implements DwcpNode {
     return this.stop();
   }
 
-  /** Stops the node because of `error`. Its VMs keep running, as after `stop`. */
+  /** Stops the node because of `error`. Its VMs fare as after `stop`. */
   halt(error: DwcpError): void {
     const { events$ } = this.#node.view;
     events$.next({ type: 'fault', error });
@@ -432,8 +433,7 @@ export class RunningNode implements DwcpNode {
   async #stop(): Promise<void> {
     this.#dependencies.onStopping();
     const what = `node "${this.id}" was stopped`;
-    const hint =
-      'Its VMs keep running. Migrations continue or are aborted when the node starts again.';
+    const hint = `${VMS_WITHOUT_AGENT_HINT} Migrations continue or are aborted when the node starts again.`;
     this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
     await this.#dependencies.embedder.stop();
     await new Promise((resolve) => this.#node.vms.releaseLease(resolve));

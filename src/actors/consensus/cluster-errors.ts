@@ -1,5 +1,6 @@
 /** Errors for hosts that disagree on their cluster or its state. Each includes its remedy. */
 
+import { VMS_WITHOUT_AGENT_HINT } from '../../ports/guard.ts';
 import type { EraAndIndex } from '../../protocols/consensus/digests.ts';
 import type { IntroducedHost } from '../../protocols/ownership/introduction.ts';
 import type { PeerStartReport } from '../../protocols/ownership/start-verdict.ts';
@@ -44,7 +45,7 @@ export function hostExcludedError(host: string): DwcpError {
 export class RestartNeededError extends DwcpError {
   constructor(why: string) {
     super('ERR_DWCP_CLOSED', `the agent must restart: ${why}`, {
-      hint: 'Start it again with the same data directory. Its VMs keep running.',
+      hint: `Start it again with the same data directory. ${VMS_WITHOUT_AGENT_HINT}`,
     });
   }
 }
@@ -80,6 +81,6 @@ export function outdatedDirectoryError(
 export function stateDivergedError(host: string, { era, index }: EraAndIndex): DwcpError {
   const what = `"${host}" refuses VM operations: its copy of the cluster state differs from that of most voters (log entry ${index}, era ${era})`;
   return new DwcpError('ERR_DWCP_CORRUPT', what, {
-    hint: 'Its VMs keep running. Restart its agent to reload the state. If the difference remains, see "A host whose state differs" in docs/how-to/recovery.md.',
+    hint: 'Its unprotected VMs keep running. Restart its agent to reload the state. If the difference remains, see "A host whose state differs" in docs/how-to/recovery.md.',
   });
 }

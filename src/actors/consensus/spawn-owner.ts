@@ -1,3 +1,4 @@
+import { VMS_WITHOUT_AGENT_HINT } from '../../ports/guard.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
@@ -163,6 +164,6 @@ function isBefore(one: EraLogPosition, other: EraLogPosition): boolean {
 function logWriteError(dataDir: string, problem: string | null): DwcpError {
   const what = `cannot write the cluster's log in ${dataDir}: ${problem ?? 'its disk failed'}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
-    hint: 'Fix the disk and restart the agent. Its VMs keep running, and the other hosts continue as long as they have a quorum.',
+    hint: `Fix the disk and restart the agent. ${VMS_WITHOUT_AGENT_HINT} The other hosts continue as long as they have a quorum.`,
   });
 }

@@ -62,7 +62,7 @@ export function statusOf(
   const migrationId = managed.migrationId && migrationIdOfAttempt(managed.migrationId);
   const migration = migrationId === null ? null : view.migrations.get(migrationId);
   // A copy that a migration has frozen may never run again, whatever becomes of the lease.
-  const isParked = guest.parking.isParked && migrationId === null;
+  const isParked = guest.parking.hasPaused && migrationId === null;
   const runState = isParked ? 'paused' : state;
   return {
     name,

@@ -94,7 +94,7 @@ export class NodeOwnership {
     if (this.#pendingCommands.size < PENDING_COMMANDS_MAX) return null;
     const what = `no new migration can start: ${this.#pendingCommands.size} aborted migrations are waiting for a quorum`;
     return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-      hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VMs on this host keep running meanwhile.',
+      hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The unprotected VMs on this host keep running meanwhile.',
     });
   }
 

@@ -1,4 +1,5 @@
 /** The embedder's code on one of an agent's successive nodes. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { handlerFailedError } from '../../actors/embedder/guarded.ts';
@@ -6,6 +7,7 @@ import { guardedAbortController } from '../../actors/embedder/guarded-signal.ts'
 import { blockVmArrivals } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api/node.ts';
+import { VMS_WITHOUT_AGENT_HINT } from '../../ports/guard.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /** Bounded, because an `onStart` that ignores its signal may never return. */
@@ -69,7 +71,7 @@ export class EmbedderRun {
     if (this.#methodBlockingRestart === null) return;
     const what = `the program must restart: a new node would lack its call of ${this.#methodBlockingRestart}()`;
     throw new DwcpError('ERR_DWCP_CLOSED', what, {
-      hint: 'Start it again; its VMs keep running. To restart within the process, make that call in the option onStart of startAgent.',
+      hint: `Start it again. ${VMS_WITHOUT_AGENT_HINT} To restart within the process, make that call in the option onStart of startAgent.`,
     });
   }
 

@@ -73,7 +73,7 @@ async function launch(
   const reportHalt = (error: DwcpError): void => {
     managedProcess?.exitIfUnderSystemd(error);
     if (hooks.onHalt !== undefined) return hooks.onHalt(error);
-    logger.error({ err: error }, 'the agent has halted; VMs keep running');
+    logger.error({ err: error }, 'the agent has halted; unprotected VMs keep running');
     if (managedProcess !== null) process.exit(1);
   };
   const halted = new Promise<DwcpError>((resolve) => {

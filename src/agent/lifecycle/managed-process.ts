@@ -19,8 +19,10 @@ export class ManagedAgentProcess {
     if (this.#removeSignalHandlers !== null) return;
     const reload = (): void => reloadIdentity(() => agent().reloadIdentity(), logger);
     const stop = (signal: NodeJS.Signals): void => {
-      logger.info({ signal }, 'stopping; VMs keep running');
-      this.#systemd?.notifyStopping('stopped; VMs keep running');
+      logger.info({ signal }, 'stopping; VMs keep running, but protected ones only with a quorum');
+      this.#systemd?.notifyStopping(
+        'stopped; VMs keep running, but protected ones only with a quorum',
+      );
       void agent().stop();
       void agent().ended.then((haltError) => haltError === null && process.exit(0));
     };

@@ -1,9 +1,11 @@
 /** Runs an agent until it is stopped or halts, and restarts it for a recovery or a rejoin. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RestartNeededError } from '../../actors/consensus/cluster-errors.ts';
 import { blockVmArrivals } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api/node.ts';
+import { VMS_WITHOUT_AGENT_HINT } from '../../ports/guard.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { prepareRejoin } from '../admin/recovery.ts';
 import { type AgentDependencies, type RunningAgent, runAgent } from '../agent.ts';
@@ -125,7 +127,7 @@ async function startRun(
 function asDwcpError(cause: unknown): DwcpError {
   if (cause instanceof DwcpError) return cause;
   return new DwcpError('ERR_DWCP_CLOSED', `the agent cannot go on: ${cause}`, {
-    hint: 'Start it again. Its VMs keep running.',
+    hint: `Start it again. ${VMS_WITHOUT_AGENT_HINT}`,
     cause,
   });
 }

@@ -256,9 +256,9 @@ export class DomainGuest implements Guest {
       domain.job?.replaceDeadKeeper(domain.host, domain.id);
       return 'fenced';
     }
-    if (this.parking.isLatched) return 'paused';
+    if (this.parking.isLatched) return this.parking.presumedState;
     const isRunning = (yield* readState(domain)).state === 'running';
-    if (isRunning) this.parking.onSeenRunning();
+    this.parking.onPolled(isRunning);
     const { outgoing, incoming } = domain.record;
     // A VM that runs was never frozen, or is known to be ours. So an earlier agent's job may end.
     const hasLeftoverMigration = isRunning

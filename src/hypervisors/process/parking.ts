@@ -32,6 +32,7 @@ export class Parking implements GuestParking {
   readonly #resumes = new Set<{ work: Operation; done: Completion<void>; hasBegun: boolean }>();
   /** Each request resumes the VM, so the latest stands for all. */
   #postponedResume: Operation | null = null;
+  #wasRunning = true;
 
   constructor(vm: string, steps: ParkingSteps, later: (run: () => void) => void) {
     this.#vm = vm;
@@ -46,6 +47,15 @@ export class Parking implements GuestParking {
 
   get isParked(): boolean {
     return this.#latch.isParked;
+  }
+
+  get hasPaused(): boolean {
+    return this.#latch.hasPaused;
+  }
+
+  /** For the time in which the latch lets nobody ask the VM. */
+  get presumedState(): 'running' | 'paused' {
+    return this.#wasRunning && !this.hasPaused ? 'running' : 'paused';
   }
 
   /** Whether a call may reach the VM. If not, this fails it. */
@@ -81,8 +91,9 @@ export class Parking implements GuestParking {
     this.#send({ type: 'resumeRequested' });
   }
 
-  onSeenRunning(): void {
-    this.#send({ type: 'seenRunning' });
+  onPolled(isRunning: boolean): void {
+    this.#wasRunning = isRunning;
+    if (isRunning) this.#send({ type: 'seenRunning' });
   }
 
   #send(input: ParkingInput): void {

@@ -51,6 +51,8 @@ export interface GuestParking {
   readonly isLatched: boolean;
   /** Also true for a VM that an earlier agent parked, until `unfreeze` or `unpark`. */
   readonly isParked: boolean;
+  /** False while a parked VM may still run, because its pause has not ended or has failed. */
+  readonly hasPaused: boolean;
   /**
    * Pauses the VM, flushes and releases its storage, and freezes it. After a success the process
    * writes nothing more, even when it is killed. Idempotent. Fails for a process that is frozen

@@ -59,11 +59,13 @@ export class ParkingLatch {
   #isParkWanted = false;
   /** Parking has touched the VM. One that a migration froze stays the migration's to thaw. */
   #mustUndo: boolean;
+  #hasPaused: boolean;
 
   /** `wasParked` means that an earlier agent has begun to park the VM. */
   constructor(vm: string, wasParked: boolean) {
     this.#vm = vm;
     this.#mustUndo = wasParked;
+    this.#hasPaused = wasParked;
     this.#phases = new PhaseMachine<Phase>(`the parking of "${vm}"`, TRANSITIONS, 'free');
   }
 
@@ -75,6 +77,11 @@ export class ParkingLatch {
   /** Also true for a VM that an earlier agent parked, or that could not be unparked. */
   get isParked(): boolean {
     return this.isLatched || this.#mustUndo;
+  }
+
+  /** False for a parked VM whose pause has not ended, or has failed. That one may still run. */
+  get hasPaused(): boolean {
+    return this.#hasPaused;
   }
 
   step(input: ParkingInput): Effects {
@@ -145,12 +152,14 @@ export class ParkingLatch {
   }
 
   #run(step: ParkingStep): Effects {
+    this.#hasPaused ||= step === 'release' || step === 'freeze';
     this.#mustUndo ||= step === 'pause';
     this.#phases.enter(step);
     return [{ type: 'run', step }];
   }
 
   #forget(): Effects {
+    this.#hasPaused = false;
     if (!this.#mustUndo) return [];
     this.#mustUndo = false;
     return [{ type: 'forget' }];
@@ -158,14 +167,15 @@ export class ParkingLatch {
 
   #lift(outcome: Outcome<void>): Effects {
     this.#phases.enter('free');
+    this.#hasPaused &&= this.#mustUndo;
     return [{ type: 'unparked', outcome }];
   }
 }
 
 /** `action` is what cannot be done to the VM, such as "migrate". */
 export function parkedError(vm: string, action: string): DwcpError {
-  const what = `cannot ${action} "${vm}": it is paused, because its host cannot renew its lease`;
+  const what = `cannot ${action} "${vm}": its host cannot renew its lease`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'It continues once its host reaches a quorum, unless it has failed over by then.',
+    hint: 'It is paused meanwhile, and continues once its host reaches a quorum, unless it has failed over by then.',
   });
 }

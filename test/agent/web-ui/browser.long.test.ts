@@ -153,7 +153,7 @@ test('the first view is an overview, and every view shows a lost quorum', { skip
     'why',
   ]) {
     await browser.go(`${address}/${view}`);
-    await browser.textWith('No quorum: running VMs keep running');
+    await browser.textWith('No quorum: unprotected VMs keep running');
   }
   node.groupView = healthy;
 });

@@ -32,6 +32,17 @@ test('a VM that failed to park stays latched until unpark has undone the steps',
   assert.ok(!latch.isParked);
 });
 
+test('a VM counts as paused only from the end of its pause until it is resumed', () => {
+  const latch = new ParkingLatch('vm', false);
+  const hasPausedAfter = (...inputs: readonly ParkingInput[]): boolean => {
+    play(latch, ...inputs);
+    return latch.hasPaused;
+  };
+  assert.equal(hasPausedAfter(PARK, failure('ERR_DWCP_UNSUPPORTED')), false);
+  assert.equal(hasPausedAfter(PARK, DONE, failure('ERR_DWCP_STORAGE')), true);
+  assert.equal(hasPausedAfter(UNPARK, DONE, DONE), false);
+});
+
 test('park and unpark overtake each other between two steps', () => {
   const latch = new ParkingLatch('vm', false);
   assert.equal(play(latch, PARK, UNPARK, DONE), 'pause reacquire');

@@ -2,6 +2,7 @@
 
 import type { DwcpNode } from '../../../api/node.ts';
 import type { NodeEvent } from '../../../api.ts';
+import { VMS_WITHOUT_AGENT_HINT } from '../../../ports/guard.ts';
 import type { PreparationRequest, VmPrepareHandlers } from '../../../ports/preparations.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
@@ -172,5 +173,5 @@ function vmLeftError(vm: string, host: string): DwcpError {
 }
 
 function closedError(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', what, { hint: "This host's VMs keep running." });
+  return new DwcpError('ERR_DWCP_CLOSED', what, { hint: VMS_WITHOUT_AGENT_HINT });
 }

@@ -162,7 +162,7 @@ function linkDiskLimitError(from: string, to: string): DwcpError {
 export function noQuorumError(guestName: string, problem: string): DwcpError {
   const what = `"${guestName}" cannot be migrated while the cluster has no quorum, so it stays here: ${problem}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile.',
+    hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile, unless it is protected.',
   });
 }
 

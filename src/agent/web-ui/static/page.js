@@ -13,7 +13,7 @@ const STALE_AFTER_MS = 6000;
 const ASK_EVERY_MS = 5000;
 const LINK = '#t=';
 const NO_QUORUM =
-  'No quorum: running VMs keep running, but none can start or migrate, and this page may be out of date.';
+  'No quorum: unprotected VMs keep running, but none can start or migrate, and this page may be out of date.';
 
 /** The documents received from /events, keyed by `view/name`. */
 let documents = new Map();

@@ -280,7 +280,7 @@ export class QemuGuest implements Guest {
     const exitError = process.exitError();
     if (exitError !== null) throw exitError;
     if (process.isFrozen()) return 'fenced';
-    if (this.parking.isLatched) return 'paused';
+    if (this.parking.isLatched) return this.parking.presumedState;
     if (this.#isFirstPoll && process.pauseCause() === 'own') this.#restoreSettingsIfDue();
     this.#isFirstPoll = false;
     // A VM that has just arrived needs the processors, and the probe stops it for a moment.
@@ -293,7 +293,7 @@ export class QemuGuest implements Guest {
     );
     this.#lastFault = faultOfRunState(String(status));
     const isRunning = running === true;
-    if (isRunning) this.parking.onSeenRunning();
+    this.parking.onPolled(isRunning);
     this.#runner.send({
       type: 'polled',
       runs: isRunning,
