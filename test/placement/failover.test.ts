@@ -33,6 +33,7 @@ class Site {
   readonly boots: string[] = [];
   readonly commands: Command[] = [];
   readonly group: Group;
+  doBootsHang = false;
 
   /** Four hosts run PBFT. */
   constructor(timeoutMs = 5_000, failsRecord = (): boolean => false, hosts = HOSTS) {
@@ -79,6 +80,7 @@ class Site {
       open: (vm, _spec, done) => {
         const guests = this.group.agents.guests(host);
         this.boots.push(host.name);
+        if (this.doBootsHang) return;
         guests.afterStart(() => {
           const process = guests.start({ kind: 'memory', vm, pageCount: 16, epoch: 1 });
           done(succeeded(memoryGuestIn(guests, process)));
@@ -120,6 +122,28 @@ test('the failover target claims and starts a VM only after it has fenced the de
   last.done(succeeded(undefined));
   site.group.until(() => site.group.node(last.by).view.guests.has('db'), 'the restart');
   assert.deepEqual([site.owner, site.boots], [last.by, ['a', last.by]]);
+});
+
+test("a dead host's VMs boot side by side, and each is placed with those before it counted", () => {
+  const site = new Site();
+  const node = site.group.node('b');
+  for (const vm of ['mail', 'web', 'wiki']) {
+    site.ask((done) => send(node, { type: 'define', vm, spec: SPEC }, done));
+    site.ask((done) => send(node, { type: 'start', vm, host: 'a' }, done));
+  }
+  site.doBootsHang = true;
+  site.group.host('a').crash();
+  let answeredCount = 0;
+  site.group.until(
+    () => {
+      for (const { done } of site.commands.slice(answeredCount)) done(succeeded(undefined));
+      answeredCount = site.commands.length;
+      return site.boots.length === 8;
+    },
+    'four boots',
+    30,
+  );
+  assert.deepEqual(site.boots.slice(4).sort(), ['b', 'b', 'c', 'c']);
 });
 
 test('a full storage quota for VM definitions blocks neither a drain nor a failover', () => {

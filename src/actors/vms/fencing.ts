@@ -40,7 +40,7 @@ export type FencingMessage =
   | { readonly type: 'poll' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
   | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
-  | Extract<QueueInput, { readonly type: 'tried' | 'slow' }>;
+  | Extract<QueueInput, { readonly type: 'tried' | 'starting' }>;
 
 type Context = ActorContext<FencingMessage>;
 
@@ -109,7 +109,7 @@ class FencingActor {
         this.#killFunctionByRunNumber.delete(message.run);
         context.cancelTimer(`command ${message.run}`);
         return this.#stepFencer({ ...message, nowUs }, context);
-      case 'slow':
+      case 'starting':
       case 'tried':
         return this.#stepFailoverQueue(message, context);
     }

@@ -15,7 +15,7 @@ export interface SlowProcessTrackerDependencies {
   readonly ports: Pick<VmHostServices, 'watchExitProgress'>;
 }
 
-/** Without a process, it is the embedder's program that takes long to prepare for the VM. */
+/** Without a process, the embedder's program still prepares for the VM, or its boot has just begun. */
 export type OnSlowStart = (process?: SlowProcessReport) => void;
 
 export class SlowProcessTracker {

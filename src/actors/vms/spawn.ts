@@ -120,7 +120,7 @@ export class VmSubsystem implements StartChecks {
     this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
     this.#slowProcessTracker = new SlowProcessTracker(dependencies, (vm) => {
       this.#peerCalls.actor.tell({ type: 'progress', vm });
-      this.#stopWaitingForSlowVm(vm);
+      this.#onStarting(vm);
     });
     this.domains = new HostDomains({
       ...dependencies,
@@ -251,9 +251,9 @@ export class VmSubsystem implements StartChecks {
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
-  /** Failovers and restarts take turns, but none waits for a VM that is slow to start. */
-  #stopWaitingForSlowVm(vm: string): void {
-    this.#fencing.tell({ type: 'slow', vm });
+  /** Failovers and restarts take turns, but none waits for a VM that its host counts as starting. */
+  #onStarting(vm: string): void {
+    this.#fencing.tell({ type: 'starting', vm });
     this.#restartActor?.tell({ type: 'slow', vm });
   }
 
@@ -532,6 +532,8 @@ export class VmSubsystem implements StartChecks {
         else ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates, onProgress);
       };
       const isDomain = spec.kind === 'libvirt';
+      // The leader can then place the dead host's next VM while this one boots.
+      if (plan.failoverEpoch) onProgress();
       adoption.adopt({ name: vm, plan, open, isDomain, onStillPreparing: onProgress }, adopted);
     };
     this.#slowProcessTracker.start(vm, spec, adopt, done);
@@ -554,7 +556,7 @@ export class VmSubsystem implements StartChecks {
   ): void {
     if (!this.#dependencies.view.links.has(peer)) return done(failed(noAnswerError(peer)));
     const onProgress = isStartOrStopRequest(request)
-      ? () => this.#stopWaitingForSlowVm(request.vm)
+      ? () => this.#onStarting(request.vm)
       : undefined;
     this.#peerCalls.call(peer, request, done, { timeoutMs, onProgress });
   }

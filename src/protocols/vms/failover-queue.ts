@@ -1,4 +1,7 @@
-/** The order of failovers. In each round the leader tries every VM of the dead hosts once, urgent VMs first. */
+/**
+ * The order of failovers. In each round the leader tries every VM of the dead hosts once, urgent VMs
+ * first. They are placed one after another, so that each counts those before it, and boot side by side.
+ */
 
 import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
 import type { Outcome } from '../../util/errors.ts';
@@ -17,8 +20,11 @@ export type QueueInput =
       readonly hosts: readonly string[];
       readonly expiredVms?: readonly string[];
     }
-  /** The VM is slow to start. The round goes on, and the VM's `tried` comes later. */
-  | { readonly type: 'slow'; readonly vm: string }
+  /**
+   * The VM's target counts it as starting. The round goes on, and the VM's `tried` comes later. A
+   * repetition means that the VM is slow to start.
+   */
+  | { readonly type: 'starting'; readonly vm: string }
   | { readonly type: 'tried'; readonly vm: string; readonly outcome: Outcome<void> };
 
 export type QueueEffect =
@@ -28,10 +34,17 @@ export type QueueEffect =
   | { readonly type: 'probeLeader' }
   | { readonly type: 'warn'; readonly vm: string; readonly obstacle: string };
 
-type Phase = 'idle' | 'trying';
+/** `waiting` is for one of the boots to end. */
+type Phase = 'idle' | 'placing' | 'waiting';
 
-const TRANSITIONS: Transitions<Phase> = { idle: ['trying'], trying: ['idle'] };
+const TRANSITIONS: Transitions<Phase> = {
+  idle: ['placing', 'waiting'],
+  placing: ['idle'],
+  waiting: ['idle'],
+};
 
+/** More boots at once would only slow the urgent VMs down. A slow one does not count, since it may hang. */
+const CONCURRENT_BOOTS_MAX = 8;
 /** A failed attempt to fence costs every host an entry in the log. */
 const FENCE_RETRY_DELAY_ROUNDS = 5;
 
@@ -43,7 +56,7 @@ export class FailoverQueue {
   #roundNumber = 0;
   /** The VM whose turn it is. */
   #currentVm: string | null = null;
-  readonly #vmsWithSlowFailover = new Set<string>();
+  readonly #paceByStartingVm = new Map<string, 'usual' | 'slow'>();
   /** The round from which each host that nobody could fence is tried again. */
   readonly #retryRoundByHost = new Map<string, number>();
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
@@ -56,21 +69,30 @@ export class FailoverQueue {
 
   step(input: QueueInput): readonly QueueEffect[] {
     if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input) : [];
-    if (input.type === 'slow') return this.#skipSlowVm(input.vm);
+    if (input.type === 'starting') return this.#onStarting(input.vm);
     const { vm, outcome } = input;
-    if (this.#vmsWithSlowFailover.delete(vm)) return this.#warnOfNewObstacle(vm, outcome);
-    this.#phases.enter('idle');
+    if (this.#paceByStartingVm.delete(vm))
+      return [...this.#warnOfNewObstacle(vm, outcome), ...this.#continueFrom('waiting')];
     const hasFencingFailed = !outcome.ok && outcome.error.code === FENCING_FAILED_CODE;
     const affectedVms = [vm, ...(hasFencingFailed ? this.#postponeHostOf(vm) : [])];
     return [
       ...affectedVms.flatMap((each) => this.#warnOfNewObstacle(each, outcome)),
-      ...this.#failOverNextVm(),
+      ...this.#continueFrom('placing'),
     ];
   }
 
-  #skipSlowVm(vm: string): readonly QueueEffect[] {
-    if (!this.#phases.is('trying') || vm !== this.#currentVm) return [];
-    this.#vmsWithSlowFailover.add(vm);
+  #onStarting(vm: string): readonly QueueEffect[] {
+    if (this.#paceByStartingVm.has(vm)) {
+      this.#paceByStartingVm.set(vm, 'slow');
+      return this.#continueFrom('waiting');
+    }
+    if (!this.#phases.is('placing') || vm !== this.#currentVm) return [];
+    this.#paceByStartingVm.set(vm, 'usual');
+    return this.#continueFrom('placing');
+  }
+
+  #continueFrom(phase: Phase): readonly QueueEffect[] {
+    if (!this.#phases.is(phase)) return [];
     this.#phases.enter('idle');
     return this.#failOverNextVm();
   }
@@ -103,7 +125,7 @@ export class FailoverQueue {
     const entries = hosts.length === 0 ? [] : this.#knowledge.log().list();
     const vmsToFence = hosts.flatMap((host) => entries.filter(({ owner }) => owner === host));
     const vms = [...new Set([...expiredVms, ...vmsToFence.map(({ vm }) => vm)])].filter(
-      (vm) => !isStopping(vm, this.#knowledge) && !this.#vmsWithSlowFailover.has(vm),
+      (vm) => !isStopping(vm, this.#knowledge) && !this.#paceByStartingVm.has(vm),
     );
     if (vms.length === 0) this.#lastObstacleByVm.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
@@ -117,9 +139,14 @@ export class FailoverQueue {
   }
 
   #failOverNextVm(): readonly QueueEffect[] {
+    const boots = [...this.#paceByStartingVm.values()].filter((pace) => pace === 'usual');
+    if (boots.length >= CONCURRENT_BOOTS_MAX) {
+      this.#phases.enter('waiting');
+      return [];
+    }
     const vm = this.#vmsLeftInRound.shift();
     if (vm === undefined || this.#knowledge.group().leader !== this.#knowledge.self) return [];
-    this.#phases.enter('trying');
+    this.#phases.enter('placing');
     this.#currentVm = vm;
     return [{ type: 'failOver', vm }];
   }

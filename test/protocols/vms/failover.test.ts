@@ -181,3 +181,19 @@ it("failed fencing postpones the failover of all of a host's VMs, while other fa
   assert.equal(after(FENCING_FAILED_CODE), 'warn warn 0 0 0 0 1');
   assert.equal(after('ERR_DWCP_CONFIG'), 'warn failOver 0 0 0 0 0');
 });
+
+it('eight failovers boot at once, and one that is slow or has ended makes room for the next', () => {
+  const queue = new FailoverQueue(new Scene().known, () => 'normal');
+  const next = (input: Parameters<typeof queue.step>[0]): string =>
+    queue
+      .step(input)
+      .map((effect) => (effect.type === 'failOver' ? effect.vm : ''))
+      .join();
+  const expiredVms = [...'abcdefghijk'];
+  const starting = (vm: string): string => next({ type: 'starting', vm });
+  assert.equal(next({ type: 'due', hosts: [], expiredVms }), 'a');
+  assert.deepEqual(expiredVms.slice(0, 8).map(starting), [...'bcdefgh', '']);
+  assert.equal(next({ type: 'due', hosts: [], expiredVms }), '');
+  assert.deepEqual([starting('a'), starting('i'), starting('a')], ['i', '', '']);
+  assert.equal(next({ type: 'tried', vm: 'c', outcome: { ok: true, value: undefined } }), 'j');
+});
