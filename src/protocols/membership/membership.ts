@@ -290,8 +290,13 @@ export class Membership {
       this.#send(target, { type: 'ping', sequence, origin: null }, this.#suspicionsAbout(target));
     } else {
       probe.helpers ??= this.#pickIndirectProbeHelpers(target);
+      // Gossip is sent only once, so the helper may not know the suspicion that it must pass on.
       for (const helper of probe.helpers)
-        this.#send(helper, { type: 'ask', sequence, member: target });
+        this.#send(
+          helper,
+          { type: 'ask', sequence, member: target },
+          this.#suspicionsAbout(target),
+        );
     }
     probe.nextStepIndex += 1;
     const { share } = PROBE_STEPS[probe.nextStepIndex] ?? { share: 1 };
