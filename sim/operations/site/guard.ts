@@ -27,6 +27,8 @@ const LATE_ANSWER_MAX_US = 800_000;
 export class SimGuard implements Guard {
   /** How fast this host's clocks run. */
   readonly driftPpm: number;
+  /** Until the next reset, no process dies when it is killed. */
+  areVmsUnkillable = false;
   readonly #site: GuardSite;
   readonly #host: SimHost;
   readonly #graceMs: number;
@@ -73,6 +75,7 @@ export class SimGuard implements Guard {
   losePower(): void {
     this.#vms = [];
     this.#isDead = false;
+    this.areVmsUnkillable = false;
   }
 
   copyOf({ reference }: GuardedVm): Copy | undefined {
@@ -90,7 +93,7 @@ export class SimGuard implements Guard {
     for (const vm of this.#vms) {
       const copy = vm.isParked || this.nowUs() < vm.deadlineUs ? undefined : this.copyOf(vm);
       if (copy === undefined) continue;
-      const willNotDie = this.#misbehaves(40);
+      const willNotDie = this.#misbehaves(this.areVmsUnkillable ? 100 : 40);
       this.#site.world.sometimes('the guard killed a VM', !willNotDie);
       this.#site.world.sometimes('a VM would not die', willNotDie);
       if (willNotDie) this.#resetWithinGrace(() => copy.process.isAlive);

@@ -55,6 +55,8 @@ const FAILURES: readonly Failure[] = [
     yield* op.sleep(0);
   },
   stopAgentInOrder,
+  hangUntilReset,
+  hangUntilReset,
   hangAfterLateAnswer,
   hangAfterLateAnswer,
   returnDuringClaim,
@@ -89,14 +91,23 @@ export function* stopAgentInOrder(op: Operator, host: SimHost, seconds: number):
   );
 }
 
+/** The VMs run for as long as a guard may let them, and nothing delays their takeover. */
+function* hangUntilReset(op: Operator, host: SimHost): Script {
+  const protection = protectionOf(op);
+  const seconds = 1.5 * protection.expirySeconds;
+  protection.guardOf(host).areVmsUnkillable = true;
+  op.site.machine(host).hang(Math.round(seconds * 1e6));
+  yield* whileCutOff(op, [host], op.sleep(seconds));
+}
+
 /** The agent hangs just after it has learned, almost too late, of its last committed renewal. */
-function* hangAfterLateAnswer(op: Operator, host: SimHost, seconds: number): Script {
+function* hangAfterLateAnswer(op: Operator, host: SimHost): Script {
   const { leaseMs, lateRenewalUsByHost } = protectionOf(op);
   const lateSeconds = (0.6 * leaseMs) / 1000;
   lateRenewalUsByHost.set(host, Math.round(lateSeconds * 1e6));
   yield* awaitCommand(op, 'decided', (by, { type }) => by === host && type === 'renew');
-  yield* whileCutOff(op, [host], op.sleep(lateSeconds + 0.01));
-  op.site.machine(host).hang(Math.round(2 * seconds * 1e6));
+  yield* whileCutOff(op, [host], op.sleep(lateSeconds + 0.1));
+  yield* hangUntilReset(op, host);
 }
 
 /** A claim is slow to reach the log, and the owner comes back meanwhile, perhaps with a new agent. */

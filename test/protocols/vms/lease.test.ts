@@ -115,6 +115,14 @@ test('a VM is parked before its deadline, and resumes only after a fresh renewal
   assert.deepEqual(cluster.guarded, [{ reference: PROCESS, deadlineUs: 50e6, isParked: false }]);
 });
 
+test('a renewal that is answered late counts from its sending', () => {
+  const cluster = cutOff();
+  cluster.runUntil(12);
+  const renewal = cluster.pending ?? assert.fail('it was sent at 2.5 s');
+  cluster.step({ type: 'renewed', isCommitted: cluster.log.apply(renewal).ok });
+  assert.equal(cluster.guarded[0]?.deadlineUs, 22.5e6, 'the deadline');
+});
+
 test("a later process of the VM is not parked for its predecessor's deadline", () => {
   const cluster = Object.assign(cutOff(), { pid: 8 });
   cluster.runUntil(19);
@@ -144,7 +152,7 @@ test('a VM that could not be parked is left to the guard, and counts as gone dow
 test('a lease expires after its length, the grace and a tenth, and its VM never resumes after a claim', () => {
   const cluster = cutOff();
   cluster.runUntil(43.5);
-  assert.deepEqual(cluster.expiry.expiredVms(0), []);
+  assert.deepEqual(cluster.expiry.expiredVms(0), [], 'it has expired early');
   cluster.runUntil(44.5);
   assert.deepEqual(cluster.expiry.expiredVms(0), ['v']);
   assert.ok(cluster.claim());
