@@ -135,6 +135,7 @@ function spawnActors(
     hasChangedCluster: hasJoinedOtherCluster,
     recovery: opened.recovery,
     isDefined: (vm: string): boolean => vms.knowledge.isDefined(vm),
+    isLeaseOverdue: (vm: string): boolean => vms.isLeaseOverdue(vm),
     isBeingAdopted: (vm: string): boolean => adoption.opening.has(vm),
     checkRules: (...args: Parameters<NodeActorOptions['checkRules']>): void =>
       checkRules(self, placement, ...args),
@@ -247,6 +248,7 @@ function spawnActors(
     offRecords,
     changes,
     members,
+    isLeaseOverdue: state.isLeaseOverdue,
     boot: opened.group.boot,
     drains: placement.drains,
     lastImageEpoch: dependencies.vms.lastImageEpoch,
@@ -331,6 +333,7 @@ function spawnNodeActor(
     | 'endReports'
     | 'hasChangedCluster'
     | 'isDefined'
+    | 'isLeaseOverdue'
     | 'isBeingAdopted'
     | 'checkRules'
   >,

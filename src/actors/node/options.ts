@@ -26,6 +26,8 @@ export interface NodeActorOptions extends MigrationHostSettings {
   readonly offRecords: VmOffRecords;
   /** According to this host's copy of the log. */
   readonly isDefined: (vm: string) => boolean;
+  /** Whether this host's lease has run out for the VM, so that the guard may have killed it. */
+  readonly isLeaseOverdue: (vm: string) => boolean;
   readonly isBeingAdopted: (vm: string) => boolean;
   /** Fails if the VM's placement rules forbid the migration. It may complete at once. */
   readonly checkRules: (vm: string, options: MigrateOptions, done: Completion<void>) => void;

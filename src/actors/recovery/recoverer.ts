@@ -31,6 +31,7 @@ export interface RecovererDependencies extends Pick<SpawnedGroup, 'forceNextEra'
   readonly directoryId: string;
   readonly log: AppliedLog;
   readonly view: NodeView;
+  readonly isLeaseOverdue: (vm: string) => boolean;
   readonly offRecords: VmOffRecords;
   readonly random: Random;
   readonly wallMs: () => number;
@@ -205,11 +206,11 @@ class Recoverer {
   }
 
   #describeOwnState(): Survivor {
-    const { self, directoryId, log, view, offRecords } = this.#dependencies;
+    const { self, directoryId, log, view, offRecords, isLeaseOverdue } = this.#dependencies;
     const { appliedIndex, leader } = log.group();
     const managed = [...view.guests.values()].map(({ name: vm, epoch, state }) => {
       const isFrozen = state === 'fenced' || state === 'outcomeUnknown';
-      return { vm, epoch, isFrozen, isParked: !isFrozen && view.isLeaseOverdue(vm) };
+      return { vm, epoch, isFrozen, isParked: !isFrozen && isLeaseOverdue(vm) };
     });
     // A destination that has applied its commit resumes the VM, but lists it only afterwards.
     const arrivingVms = [...view.migrations.values()].flatMap(({ guest: vm, side, phase }) => {

@@ -85,12 +85,6 @@ export class NodeView {
   canFailOver: (vm: string) => boolean = () => false;
   /** Whether the VM can fail over, but only by fencing. */
   waitsForFencing: (vm: string) => boolean = () => false;
-  /** The time until another host may take the VM over. Null unless its host is overdue. */
-  failoverCountdownMs: (vm: string) => number | null = () => null;
-  /** As in `HostKnowledge`. */
-  expiredRenewalOf: (vm: string) => number | null = () => null;
-  /** Whether this host's lease has run out for the VM, so that the guard may have killed it. */
-  isLeaseOverdue: (vm: string) => boolean = () => false;
   /** The last answer of this host's guard. Null until a VM here has needed it. */
   guard: Outcome<Watchdog> | null = null;
   /** The shared disk beside which a VM's UEFI variables must move, so that it can be protected. */

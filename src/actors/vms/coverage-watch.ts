@@ -14,6 +14,7 @@ type UncoveredSinceUsByVm = ReadonlyMap<string, number>;
 export function coverageWatchActor(
   { self, log, isProtectionWanted }: HostKnowledge,
   view: NodeView,
+  isLeaseOverdue: (vm: string) => boolean,
 ): SpawnOptions<UncoveredSinceUsByVm, 'poll'> {
   const isUncovered = (vm: string): boolean =>
     isProtectionWanted(vm) && log().get(vm)?.owner === self && !log().hostLeases.covers(vm);
@@ -22,7 +23,7 @@ export function coverageWatchActor(
     const vms = [...view.guests.keys()].filter(isUncovered);
     const sinceUsOf = (vm: string): number => before.get(vm) ?? nowUs;
     const overdue = new Set(vms.filter((vm) => nowUs - sinceUsOf(vm) >= GRACE_US));
-    const expired = new Set([...view.guests.keys()].filter((vm) => view.isLeaseOverdue(vm)));
+    const expired = new Set([...view.guests.keys()].filter(isLeaseOverdue));
     context.effect(() => {
       view.problems.setAll('unprotected', overdue);
       view.problems.setAll('leaseExpired', expired);

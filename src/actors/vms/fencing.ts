@@ -6,21 +6,20 @@
 import type { VmRules } from '../../ports/placement.ts';
 import type { Fencing, VmHostServices } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
-import { HostFencer, type HostFencerInput } from '../../protocols/vms/host-fencer.ts';
+import type { HostFencer, HostFencerInput } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
-import { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
+import type { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { NodeView } from '../view/view.ts';
 
 export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
   readonly knowledge: HostKnowledge;
   readonly settings: Required<Fencing>;
-  readonly view: NodeView;
+  readonly fencer: HostFencer<FenceCompletion>;
+  readonly leaseExpiry: LeaseExpiry;
   /** A host without fencing of its own asks the others. */
   readonly canAnyHostFence: () => boolean;
-  readonly objectionToDeviceOf: (host: string) => string | null;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
   readonly catchUpLog: () => void;
@@ -69,24 +68,13 @@ export function deadHostFencingActor(
 
 class FencingActor {
   readonly #dependencies: FencingDependencies;
-  readonly #fencer: HostFencer<FenceCompletion>;
-  readonly #leaseExpiry: LeaseExpiry;
   readonly #failoverQueue: FailoverQueue;
   /** The kill function of each running command, by run number. */
   readonly #killFunctionByRunNumber = new Map<number, () => void>();
 
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
-    const { knowledge, settings, objectionToDeviceOf, priorityOf, view } = dependencies;
-    this.#fencer = new HostFencer(knowledge, settings, objectionToDeviceOf);
-    this.#failoverQueue = new FailoverQueue(knowledge, priorityOf);
-    this.#leaseExpiry = new LeaseExpiry(knowledge);
-    view.expiredRenewalOf = (vm) => {
-      // As of the last poll, a target would often refuse the leader's first attempt.
-      this.#leaseExpiry.poll(context.nowUs());
-      return this.#leaseExpiry.expiredRenewalOf(vm);
-    };
-    view.failoverCountdownMs = (vm) => this.#countdownMs(vm);
+    this.#failoverQueue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
     schedulePoll(context);
   }
 
@@ -98,7 +86,7 @@ class FencingActor {
       case 'poll':
         schedulePoll(context);
         this.#stepFencer({ type: 'poll', nowUs }, context);
-        this.#leaseExpiry.poll(nowUs);
+        this.#dependencies.leaseExpiry.poll(nowUs);
         return this.#beginDueFailovers(context);
       case 'watchCommands':
         if (this.#killFunctionByRunNumber.size > 0) scheduleCommandPoll(context);
@@ -124,26 +112,15 @@ class FencingActor {
   }
 
   #beginDueFailovers(context: Context): void {
-    const hosts = this.#fencer.hostsDueForFencing.filter(this.#dependencies.canAnyHostFence);
+    const { fencer, leaseExpiry, canAnyHostFence } = this.#dependencies;
+    const hosts = fencer.hostsDueForFencing.filter(canAnyHostFence);
     // A target needs its own proof, and may have seen the last renewal one poll later.
-    const expiredVms = this.#leaseExpiry.expiredVms(POLL_INTERVAL_US);
+    const expiredVms = leaseExpiry.expiredVms(POLL_INTERVAL_US);
     this.#stepFailoverQueue({ type: 'due', hosts, expiredVms }, context);
   }
 
-  #countdownMs(vm: string): number | null {
-    const { knowledge, canAnyHostFence } = this.#dependencies;
-    const owner = knowledge.log().get(vm)?.owner ?? '';
-    const fencingUs = this.#fencer.countdownUs(owner);
-    const isFenceable = fencingUs !== null && canAnyHostFence() && knowledge.canFailOver(vm);
-    const leftUs = Math.min(
-      this.#leaseExpiry.countdownUs(vm) ?? Infinity,
-      isFenceable ? fencingUs : Infinity,
-    );
-    return leftUs === Infinity ? null : Math.ceil(leftUs / 1000);
-  }
-
   #stepFencer(input: HostFencerInput<FenceCompletion>, context: Context): void {
-    for (const effect of this.#fencer.step(input)) {
+    for (const effect of this.#dependencies.fencer.step(input)) {
       if (effect.type === 'answer') context.effect(() => effect.asker(effect.outcome));
       else if (effect.type === 'killCommand') this.#killFenceCommand(effect.run, context);
       else this.#runFenceCommand(effect.run, effect.host, context);

@@ -4,12 +4,14 @@
  */
 
 import { deviceIdOf } from '../../hypervisors/vmm/definition.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
 import { absentHosts } from '../../protocols/ownership/recovery-record.ts';
 import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import type { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import {
   type ProtectionObstacle,
   protectionObstacle,
@@ -29,6 +31,7 @@ import { type DiskLocationFacts, hostWithCurrentDisks, resolveBootSpec } from '.
 import { hostBoundStateOf } from './host-bound-state.ts';
 
 export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 'applied'> {
+  readonly clock: Clock;
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly adoption: VmAdopter;
@@ -66,6 +69,7 @@ export function hostKnowledge(
   dependencies: KnowledgeDependencies,
   definitions: Shelf<Definition>,
   domains: DomainKnowledge,
+  leaseExpiry: LeaseExpiry,
 ): HostKnowledge {
   const { self, applied, ownership, view } = dependencies;
   const isDead = (host: string): boolean =>
@@ -109,7 +113,11 @@ export function hostKnowledge(
     isProtectionWanted,
     protectionObstacleOf,
     isProtected: (vm) => isProtectionWanted(vm) && protectionObstacleOf(vm) === null,
-    expiredRenewalOf: (vm) => view.expiredRenewalOf(vm),
+    expiredRenewalOf: (vm) => {
+      // As of the last poll, a target would often refuse the leader's first attempt.
+      leaseExpiry.poll(dependencies.clock.nowUs());
+      return leaseExpiry.expiredRenewalOf(vm);
+    },
     bootId: dependencies.ports.bootId ?? null,
     unloggedRunEnds: () => dependencies.endReports?.pending ?? new Map(),
     isStartingOrAdopting: (vm) => dependencies.adoption.opening.has(vm),

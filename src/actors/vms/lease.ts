@@ -13,7 +13,7 @@ import {
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
-import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
+import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
@@ -47,18 +47,30 @@ const PARKED_TEXT = 'the VM is paused, because this host cannot renew its lease'
 const NOT_PARKED_TEXT = 'the VM could not be paused, and is killed unless the lease is renewed';
 const UNPARKED_TEXT = 'the VM no longer waits for the lease';
 
-export function leaseActor(
-  dependencies: LeaseDependencies,
-): SpawnOptions<LeaseActor, LeaseMessage> {
-  return {
+export interface SpawnedLease {
+  readonly actor: ActorRef<LeaseMessage>;
+  /** Whether the lease has run out for the VM, so that the guard may have killed it. */
+  readonly isOverdue: (vm: string) => boolean;
+}
+
+export function spawnLease(host: ActorHost, dependencies: LeaseDependencies): SpawnedLease {
+  const { knowledge, bootCount, guard, ownership, view } = dependencies;
+  const holder = new LeaseHolder({
+    ...knowledge,
+    bootCount,
+    hasBegun: () => ownership.hasCaughtUp?.() !== false,
+    localVms: () => localVmsOf(view),
+  });
+  const actor = host.spawn<LeaseActor, LeaseMessage>({
     name: 'lease',
     mailboxLimit: 16,
-    initialState: (context) => new LeaseActor(dependencies, context),
-    behavior: (actor, message, context) => {
-      actor.receive(message, context);
-      return actor;
+    initialState: (context) => new LeaseActor(dependencies, holder, context),
+    behavior: (lease, message, context) => {
+      lease.receive(message, context);
+      return lease;
     },
-  };
+  });
+  return { actor, isOverdue: (vm) => holder.isOverdue(vm, guard.nowUs()) };
 }
 
 class LeaseActor {
@@ -67,16 +79,10 @@ class LeaseActor {
   readonly #lastTextByVm = new Map<string, string>();
   readonly #releaseWaiters: Completion<void>[] = [];
 
-  constructor(dependencies: LeaseDependencies, context: Context) {
+  constructor(dependencies: LeaseDependencies, holder: LeaseHolder, context: Context) {
     this.#dependencies = dependencies;
-    const { knowledge, bootCount, guard, ownership, view } = dependencies;
-    this.#holder = new LeaseHolder({
-      ...knowledge,
-      bootCount,
-      hasBegun: () => ownership.hasCaughtUp?.() !== false,
-      localVms: () => localVmsOf(view),
-    });
-    view.isLeaseOverdue = (vm) => this.#holder.isOverdue(vm, guard.nowUs());
+    this.#holder = holder;
+    const { knowledge, view } = dependencies;
     // A VM that has just started or arrived is covered at once, not at the next poll.
     const poll = context.listener<null>(() => ({ type: 'poll' }));
     context.effect(() =>

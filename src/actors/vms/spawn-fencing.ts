@@ -1,36 +1,49 @@
 /** Spawns the actors that fence dead hosts and test the fence agents, with this host's settings. */
 
 import type { StartNodeOptions } from '../../api.ts';
+import type { Clock } from '../../ports/clock.ts';
 import { NO_RULES } from '../../ports/placement.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { Fencing } from '../../ports/vms.ts';
 import { FenceDeviceTrust } from '../../protocols/vms/fence-device-trust.ts';
-import { hasFencing } from '../../protocols/vms/host-fencer.ts';
+import { HostFencer, hasFencing } from '../../protocols/vms/host-fencer.ts';
+import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
+import type { Completion } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
+import type { NodeView } from '../view/view.ts';
 import { describeDistrust, fenceMonitorActor } from './fence-monitor.ts';
 import { deadHostFencingActor, type FencingDependencies, type FencingMessage } from './fencing.ts';
 import type { KnowledgeDependencies } from './knowledge.ts';
 
 interface SpawnFencingDependencies
-  extends Pick<KnowledgeDependencies, 'ports' | 'view'>,
+  extends Pick<KnowledgeDependencies, 'clock' | 'ports' | 'view'>,
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
   readonly storage: Storage;
 }
 
+export interface SpawnedFencing {
+  readonly actor: ActorRef<FencingMessage>;
+  /** The time until another host may take the VM over. Null unless its host is overdue. */
+  readonly countdownMsOf: (vm: string) => number | null;
+}
+
+/** Reports take about this long to spread anyway. */
+const FENCING_REPORTS_MAX_AGE_US = 1_000_000;
+
 export function spawnFencing(
   host: ActorHost,
-  { fencing, ports, placement, storage, view, warn }: SpawnFencingDependencies,
+  { clock, fencing, ports, placement, storage, view, warn }: SpawnFencingDependencies,
   vms: Pick<
     FencingDependencies,
-    'knowledge' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'
+    'knowledge' | 'leaseExpiry' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'
   > & {
     readonly onFenced: (host: string) => void;
   },
-): ActorRef<FencingMessage> {
-  const { knowledge } = vms;
+): SpawnedFencing {
+  const { knowledge, leaseExpiry } = vms;
   const settings: Required<Fencing> = {
     command: fencing?.command ?? [],
     hosts: fencing?.hosts ?? {},
@@ -47,12 +60,8 @@ export function spawnFencing(
       return knowledge.settings()['fencing.monitorMs'];
     },
   };
-  const canAnyHostFence = (): boolean =>
-    hasFencing(settings) ||
-    knowledge
-      .log()
-      .hosts.list()
-      .some(({ host }) => view.hostRecordOf(host)?.fenceableHosts !== undefined);
+  const canPeerFence = peerFencingCheck(knowledge, view, clock);
+  const canAnyHostFence = (): boolean => hasFencing(settings) || canPeerFence();
   view.waitsForFencing = (vm) => {
     if (knowledge.isProtected(vm) || !canAnyHostFence()) return false;
     const needs = knowledge.needsOf(vm);
@@ -71,20 +80,45 @@ export function spawnFencing(
     );
   if (check && testedHosts.length > 0)
     host.spawn(fenceMonitorActor({ knowledge, settings, trust, check, storage, view, warn }));
-  return host.spawn(
+  const fencer = new HostFencer<Completion<FenceProof>>(knowledge, settings, (name) =>
+    trust.objectionTo(name),
+  );
+  const actor = host.spawn(
     deadHostFencingActor({
       ...vms,
       settings,
-      view,
+      fencer,
       canAnyHostFence,
       fence: (name, done) =>
         ports.fence(name, (outcome) => {
           if (outcome.ok) vms.onFenced(name);
           done(outcome);
         }),
-      objectionToDeviceOf: (name) => trust.objectionTo(name),
       priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
       warn,
     }),
   );
+  const countdownMsOf = (vm: string): number | null => {
+    const fencingUs = fencer.countdownUs(knowledge.log().get(vm)?.owner ?? '');
+    const isFenceable = fencingUs !== null && canAnyHostFence() && knowledge.canFailOver(vm);
+    const leftUs = Math.min(
+      leaseExpiry.countdownUs(vm) ?? Infinity,
+      isFenceable ? fencingUs : Infinity,
+    );
+    return leftUs === Infinity ? null : Math.ceil(leftUs / 1000);
+  };
+  return { actor, countdownMsOf };
+}
+
+/** The answer is kept for a moment, because it is needed for each VM and takes every host's report. */
+function peerFencingCheck({ log }: HostKnowledge, view: NodeView, clock: Clock): () => boolean {
+  let canFence = false;
+  let staleAtUs = 0;
+  return () => {
+    if (clock.nowUs() < staleAtUs) return canFence;
+    staleAtUs = clock.nowUs() + FENCING_REPORTS_MAX_AGE_US;
+    const hosts = log().hosts.list();
+    canFence = hosts.some(({ host }) => view.hostRecordOf(host)?.fenceableHosts !== undefined);
+    return canFence;
+  };
 }

@@ -4,7 +4,6 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
@@ -27,6 +26,7 @@ import type {
   VmProcedureCore,
   VmRequest,
 } from '../../protocols/vms/procedure.ts';
+import { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import { survivalOf } from '../../protocols/vms/protection/survival.ts';
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
@@ -54,7 +54,7 @@ import { coverageWatchActor } from './coverage-watch.ts';
 import { VmDefinitionReader } from './definition-reader.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
-import type { FencingDependencies, FencingMessage } from './fencing.ts';
+import type { FencingDependencies } from './fencing.ts';
 import { hostBoundStateOf } from './host-bound-state.ts';
 import { type ShutdownDependencies, type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
 import {
@@ -63,7 +63,7 @@ import {
   hostKnowledge,
   type KnowledgeDependencies,
 } from './knowledge.ts';
-import { type LeaseMessage, leaseActor } from './lease.ts';
+import { type SpawnedLease, spawnLease } from './lease.ts';
 import {
   type PortAction,
   type ProcedureDependencies,
@@ -79,7 +79,7 @@ import {
 } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
-import { spawnFencing } from './spawn-fencing.ts';
+import { type SpawnedFencing, spawnFencing } from './spawn-fencing.ts';
 import { type HostWriters, spawnWriters } from './writers/writers.ts';
 
 export interface VmsDependencies
@@ -89,7 +89,6 @@ export interface VmsDependencies
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
-  readonly clock: Clock;
   readonly bootCount: number;
   readonly peers: { readonly own: HostPort | null };
 }
@@ -109,13 +108,13 @@ export class VmSubsystem implements StartChecks {
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProceduresMessage>;
   readonly #peerCalls: PeerCalls<VmCallRequest, typeof VM_CALLS.answerSchemas>;
-  readonly #fencing: ActorRef<FencingMessage>;
-  readonly #lease: ActorRef<LeaseMessage> | null;
+  readonly #fencing: SpawnedFencing;
+  readonly #lease: SpawnedLease | null;
   readonly #restartActor: ActorRef<RestartMessage> | null;
   readonly #slowProcessTracker: SlowProcessTracker;
 
   constructor(host: ActorHost, dependencies: VmsDependencies) {
-    const { ownership, router, ports, endReports, warn } = dependencies;
+    const { self, applied, ownership, router, ports, endReports, warn } = dependencies;
     this.#dependencies = dependencies;
     this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
     this.#slowProcessTracker = new SlowProcessTracker(dependencies, (vm) => {
@@ -128,7 +127,17 @@ export class VmSubsystem implements StartChecks {
       releaseGuest: (guestName, done) =>
         tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
-    this.knowledge = hostKnowledge(dependencies, this.#definitions, this.domains.domainKnowledge);
+    const leaseExpiry = new LeaseExpiry({
+      self,
+      log: () => applied.machine,
+      group: () => ownership.group(),
+    });
+    this.knowledge = hostKnowledge(
+      dependencies,
+      this.#definitions,
+      this.domains.domainKnowledge,
+      leaseExpiry,
+    );
     this.listings = new VmDefinitionReader(dependencies, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       vmProcedureActor({
@@ -153,13 +162,14 @@ export class VmSubsystem implements StartChecks {
     const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
+      leaseExpiry,
       failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
       onFenced: (name) => this.writers.forgetReportOf(name, () => {}),
       catchUpLog: () => this.#definitions.catchUp(() => {}),
       publishStartBlocker,
     });
     const { guard } = ports;
-    this.#lease = guard ? host.spawn(leaseActor({ ...dependencies, knowledge, guard })) : null;
+    this.#lease = guard ? spawnLease(host, { ...dependencies, knowledge, guard }) : null;
     const unlistedDomains = (): readonly string[] =>
       domains.unlistedRunningDomains(dependencies.view.guests);
     this.shutdown = host.spawn(
@@ -174,7 +184,7 @@ export class VmSubsystem implements StartChecks {
       knowledge.isProtectionWanted(vm)
         ? knowledge.protectionObstacleOf(vm)?.nvramNeighbor
         : undefined;
-    host.spawn(coverageWatchActor(knowledge, dependencies.view));
+    host.spawn(coverageWatchActor(knowledge, dependencies.view, (vm) => this.isLeaseOverdue(vm)));
     const arrivalFacts = arrivalFactsOf(knowledge, ports);
     dependencies.view.shouldBootLostArrival = (vm, epoch) =>
       shouldBootLostArrival(vm, epoch, arrivalFacts);
@@ -222,7 +232,11 @@ export class VmSubsystem implements StartChecks {
   /** Before the agent stops: keeps the guard from killing this host's VMs, and others from taking them. */
   releaseLease(done: Completion<void>): void {
     if (this.#lease === null) done(succeeded(undefined));
-    else tellOrFail(this.#lease, { type: 'release', done }, done);
+    else tellOrFail(this.#lease.actor, { type: 'release', done }, done);
+  }
+
+  isLeaseOverdue(vm: string): boolean {
+    return this.#lease?.isOverdue(vm) === true;
   }
 
   recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {
@@ -230,7 +244,6 @@ export class VmSubsystem implements StartChecks {
   }
 
   survivalOf(vms: readonly string[], members: readonly GroupMember[]): readonly VmSurvival[] {
-    const { view } = this.#dependencies;
     return survivalOf(vms, {
       ...this.knowledge,
       members,
@@ -241,7 +254,7 @@ export class VmSubsystem implements StartChecks {
         const facts = outcomeOf(() => spec && vmFactsOfSpec(vm, spec));
         return (facts.ok && facts.value?.memoryBytes) || 0;
       },
-      countdownMsOf: (vm) => view.failoverCountdownMs(vm),
+      countdownMsOf: this.#fencing.countdownMsOf,
     });
   }
 
@@ -253,7 +266,7 @@ export class VmSubsystem implements StartChecks {
 
   /** Failovers and restarts take turns, but none waits for a VM that its host counts as starting. */
   #onStarting(vm: string): void {
-    this.#fencing.tell({ type: 'starting', vm });
+    this.#fencing.actor.tell({ type: 'starting', vm });
     this.#restartActor?.tell({ type: 'slow', vm });
   }
 
@@ -319,7 +332,7 @@ export class VmSubsystem implements StartChecks {
       case 'fenceOwner': {
         const onProof = mapToInput<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
         if (action.by === undefined)
-          return tellOrFail(this.#fencing, { type: 'prove', vm, asker: onProof }, answer);
+          return tellOrFail(this.#fencing.actor, { type: 'prove', vm, asker: onProof }, answer);
         return this.#sendRequest(action.by, { type: 'fence', vm }, onProof);
       }
       case 'admit': {

@@ -85,6 +85,7 @@ export async function startTestNode(
       ownership,
       offRecords,
       isDefined: () => false,
+      isLeaseOverdue: () => false,
       isBeingAdopted: () => false,
       checkRules: (_vm, _options, done) => done({ ok: true, value: undefined }),
       log: () => {},

@@ -10,7 +10,7 @@ export function reportExit(
   const { name } = guest.reference;
   const { endReports } = options;
   if (isStopping) return endReports?.add(name, epoch, 'stopped');
-  if (options.view.isLeaseOverdue(name)) {
+  if (options.isLeaseOverdue(name)) {
     const what = `"${name}" was killed, because this host could neither renew its lease nor pause the VM in time`;
     const hint = 'It is restarted once the cluster has a quorum. See: dwcp vm list --all';
     reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));

@@ -12,12 +12,14 @@ const DRIFT_FACTOR = 1.1;
 /** A healthy host renews several times in this part of its lease's expiry. */
 const OVERDUE_FRACTION = 0.2;
 
+type ExpiryKnowledge = Pick<HostKnowledge, 'self' | 'log' | 'group'>;
+
 export class LeaseExpiry {
-  readonly #knowledge: HostKnowledge;
+  readonly #knowledge: ExpiryKnowledge;
   readonly #clock: QuorumClock;
   #startUsByRenewal: ReadonlyMap<number, number> = new Map();
 
-  constructor(knowledge: HostKnowledge) {
+  constructor(knowledge: ExpiryKnowledge) {
     this.#knowledge = knowledge;
     this.#clock = new QuorumClock(knowledge);
   }
