@@ -36,7 +36,7 @@ import { ClusterSettings, overridesIn } from '../settings/settings.ts';
 import { reportedConfiguration } from '../sync/own-report.ts';
 import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
-import { VmAdopter } from '../vms/adoption.ts';
+import { type StartChecks, VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
 import { VOLUME_CALLS } from '../volumes/requests.ts';
 import { HostVolumes } from '../volumes/volumes.ts';
@@ -141,7 +141,7 @@ function spawnActors(
       checkRules(self, placement, ...args),
   };
   const { actor, offRecords } = spawnNodeActor(host, options, dependencies, state, onDemandLinks);
-  const checks = (): VmSubsystem => vms;
+  const checks = (): StartChecks => vms.startChecks;
   const adoption = new VmAdopter({
     host: options.id,
     ownership,

@@ -7,12 +7,9 @@ import type { StartNodeOptions } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import type { BackingFileFingerprint, StoredSpec, VmSurvival } from '../../ports/vms.ts';
+import type { VmSurvival } from '../../ports/vms.ts';
 import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
-import { differenceError } from '../../protocols/migration/difference.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
-import type { StartPlan } from '../../protocols/vms/boot.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
 import { ReconcileDomain } from '../../protocols/vms/domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
@@ -30,10 +27,9 @@ import { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import { survivalOf } from '../../protocols/vms/protection/survival.ts';
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
-import { loggedWriterRefusal } from '../../protocols/vms/writers/verdict.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { attempt, call, runSteps, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { runSteps, runStepsWithoutClock } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
 import { noAnswerError, PeerCalls, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
@@ -41,15 +37,12 @@ import { Shelf } from '../consensus/shelf.ts';
 import {
   DEFINITION_DOCUMENT_KIND,
   type Definition,
-  savedHistoryOf,
   vmFactsOfSpec,
 } from '../definitions/definition.ts';
 import { requiredStateOf } from '../definitions/domain-contents.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
-import type { StartChecks } from './adoption.ts';
 import { askAllHosts } from './ask-all.ts';
-import { definitionOf, maybeSnapshottedImages, unloggedSnapshotError } from './boot-spec.ts';
 import { coverageWatchActor } from './coverage-watch.ts';
 import { VmDefinitionReader } from './definition-reader.ts';
 import { HostDomains } from './domains/domains.ts';
@@ -65,11 +58,11 @@ import {
 } from './knowledge.ts';
 import { type SpawnedLease, spawnLease } from './lease.ts';
 import {
-  type PortAction,
   type ProcedureDependencies,
   type ProceduresMessage,
   vmProcedureActor,
 } from './procedures.ts';
+import { putDefinition } from './put-definition.ts';
 import {
   type ForwardedRequest,
   isStartOrStopRequest,
@@ -80,6 +73,7 @@ import {
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
 import { type SpawnedFencing, spawnFencing } from './spawn-fencing.ts';
+import { HostStartChecks } from './start-checks.ts';
 import { type HostWriters, spawnWriters } from './writers/writers.ts';
 
 export interface VmsDependencies
@@ -95,10 +89,11 @@ export interface VmsDependencies
 
 const DONE_INPUT: VmInput = { type: 'done' };
 
-export class VmSubsystem implements StartChecks {
+export class VmSubsystem {
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
   readonly writers: HostWriters;
+  readonly startChecks: HostStartChecks;
   readonly listings: VmDefinitionReader;
   readonly shutdown: ActorRef<ShutdownMessage>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
@@ -159,6 +154,7 @@ export class VmSubsystem implements StartChecks {
       run,
       call: this.call.bind(this),
     });
+    this.startChecks = new HostStartChecks(dependencies, this.#definitions, this);
     const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
@@ -239,10 +235,6 @@ export class VmSubsystem implements StartChecks {
     return this.#lease?.isOverdue(vm) === true;
   }
 
-  recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {
-    runStepsWithoutClock(this.#recheckBeforeStart(vm, plan, wasPrepared), done);
-  }
-
   survivalOf(vms: readonly string[], members: readonly GroupMember[]): readonly VmSurvival[] {
     return survivalOf(vms, {
       ...this.knowledge,
@@ -306,7 +298,7 @@ export class VmSubsystem implements StartChecks {
       case 'askAll':
         return askAllHosts(action, this.#sendRequest.bind(this), done);
       case 'putDefinition':
-        return this.#putDefinition(vm, action, (put) => {
+        return putDefinition(this.#dependencies, this.#definitions, vm, action, (put) => {
           const { volumes } = this.#dependencies;
           if (put.ok && volumes) volumes.registry.onDefinitionChanged(vm, action.spec, done);
           else done(put);
@@ -343,15 +335,11 @@ export class VmSubsystem implements StartChecks {
           answer(succeeded({ type: 'admitted', hasNoWarnings: admitted.value, isStateUnchecked }));
         });
       }
-      case 'check': {
-        // The search for writers waits for the boot, because a failover's owner is not fenced yet.
-        const problem =
-          this.#check(vm, action.spec) ?? loggedWriterRefusal(vm, action.spec, this.knowledge);
-        if (problem !== null) return answer(failed(problem));
-        return runStepsWithoutClock(this.#checkDisks(vm, action.spec), (checked) =>
-          checked.ok ? this.#checkHostNeeds(vm, action.spec, answer) : answer(checked),
+      case 'check':
+        return runStepsWithoutClock(
+          this.startChecks.admit(vm, action.spec),
+          mapToInput(answer, (hasNoWarnings) => ({ type: 'admitted', hasNoWarnings })),
         );
-      }
       case 'findOtherWriters':
         return runStepsWithoutClock(
           this.writers.finder.beforeDomainAdoption(vm, action.spec),
@@ -370,13 +358,15 @@ export class VmSubsystem implements StartChecks {
       case 'boot':
         if (action.failoverEpoch) endReports?.add(vm, action.failoverEpoch, 'fenced');
         if (action.wasBootChecked) return this.#boot(vm, action, done);
-        return this.#ifDisksAreReady(vm, action.spec, done, () => this.#boot(vm, action, done));
+        return this.startChecks.ifDisksAreReady(vm, action.spec, done, () =>
+          this.#boot(vm, action, done),
+        );
       case 'expectDomain': {
         const spec = this.#definitions.get(vm)?.spec;
         const expect = (_: OnSlowStart, allowed: Completion<unknown>): void =>
           this.domains.perform(vm, action, allowed);
         if (spec === undefined) return this.domains.perform(vm, action, answer);
-        return this.#ifDisksAreReady(vm, spec, answer, () =>
+        return this.startChecks.ifDisksAreReady(vm, spec, answer, () =>
           this.#slowProcessTracker.start(vm, spec, expect, done),
         );
       }
@@ -405,139 +395,10 @@ export class VmSubsystem implements StartChecks {
     return requiredStateOf(spec, ownership.history(vm)).length > 0;
   }
 
-  #checkHostNeeds(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
-    const { checkHostNeeds } = this.#dependencies.ports;
-    const templates = this.#definitions.get(vm)?.templates ?? [];
-    if (spec.kind === 'libvirt')
-      this.domains.admit(
-        vm,
-        spec,
-        mapToInput(answer, (warnings) => admittedInput(warnings.length === 0)),
-      );
-    else if (checkHostNeeds === undefined) answer(succeeded(admittedInput(true)));
-    else
-      checkHostNeeds(
-        vm,
-        spec,
-        templates,
-        mapToInput(answer, () => admittedInput(true)),
-      );
-  }
-
-  #check(vm: string, spec: StoredSpec): DwcpError | null {
-    const { self, view } = this.#dependencies;
-    if (view.isKeptCopy(vm)) return differenceError(vm, self, 'kept');
-    if (spec.kind === 'libvirt') return this.domains.check(vm, spec);
-    return this.#dependencies.ports.check(vm, spec);
-  }
-
-  #ifDisksAreReady(vm: string, spec: StoredSpec, fail: Completion<never>, next: () => void): void {
-    runStepsWithoutClock(this.#checkDisksAndWriters(vm, spec), (checked) =>
-      checked.ok ? next() : fail(checked),
-    );
-  }
-
-  *#recheckBeforeStart(vm: string, plan: StartPlan, wasPrepared: boolean): Steps<void> {
-    const isBoot = plan.type === 'boot';
-    const spec = isBoot ? plan.spec : this.knowledge.specOf(vm);
-    if (spec === null) return;
-    if (wasPrepared) {
-      const problem = isBoot ? this.#check(vm, spec) : null;
-      if (problem !== null) throw problem;
-      yield* this.#checkDisksAndWriters(vm, spec);
-    } else if (isBoot && plan.wasBootChecked) {
-      // A failover's check came before the fencing, while the old process could still write.
-      yield* this.#refuseNewerOverlays(vm, spec);
-      yield* this.writers.finder.beforeStart(vm, spec);
-    }
-  }
-
-  *#checkDisksAndWriters(vm: string, spec: StoredSpec): Steps<void> {
-    yield* this.#checkDisks(vm, spec);
-    try {
-      yield* this.writers.finder.beforeStart(vm, spec);
-    } catch (error) {
-      // The search cannot tell the VM's own earlier process from another, nor how to manage it again.
-      throw this.#dependencies.adoption.earlierProcessRefusal(vm) ?? error;
-    }
-  }
-
-  *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
-    const { ports, volumes } = this.#dependencies;
-    const { checkMounts, checkTpm } = ports;
-    const templates = this.#definitions.get(vm)?.templates ?? [];
-    if (checkTpm) yield* call<void>((done) => checkTpm(vm, spec, done));
-    // After a failure the marks stay, and the refusal of the start names them.
-    attempt(() => this.#forgetAbortedCopies(vm));
-    if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
-    if (spec.kind === 'libvirt') yield* this.domains.refuseMissingState(vm, spec);
-    if (volumes) yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done));
-    yield* this.#refuseNewerOverlays(vm, spec);
-  }
-
-  #forgetAbortedCopies(vm: string): void {
-    const { imageRecordsOf, forgetImageRecord } = this.#dependencies.ports;
-    for (const record of imageRecordsOf?.(vm) ?? [])
-      if (isMarkOfAbortedCopy(record, this.knowledge)) forgetImageRecord?.(record);
-  }
-
-  *#refuseNewerOverlays(vm: string, spec: StoredSpec): Steps<void> {
-    const { findNewerOverlay } = this.#dependencies.ports;
-    if (findNewerOverlay === undefined || spec.kind !== 'qemu') return;
-    const declaredDisks = [...spec.sharedDisks, ...spec.localDisks];
-    const definition = this.#definitions.get(vm);
-    for (const disk of maybeSnapshottedImages(
-      spec,
-      definition,
-      this.knowledge.log().histories.get(vm),
-    )) {
-      const overlay = yield* call<string | null>((done) =>
-        findNewerOverlay(disk, declaredDisks, done),
-      );
-      if (overlay !== null) throw unloggedSnapshotError(vm, disk, overlay);
-    }
-  }
-
-  #putDefinition(
-    vm: string,
-    action: PortAction & { type: 'putDefinition' },
-    done: Completion<void>,
-  ): void {
-    const { spec, autostart } = action;
-    const put = (templates: readonly BackingFileFingerprint[]): void => {
-      // Repeating a definition, as a script may, confirms nothing.
-      const unconfirmedReason = this.#definitions.get(vm)?.unconfirmed;
-      const saved = savedHistoryOf(
-        this.#definitions.get(vm),
-        this.knowledge.log().histories.get(vm),
-      );
-      const areDisksCurrent = spec?.kind === 'qemu' && spec.disksAreCurrent;
-      const isNowConfirmed = unconfirmedReason === 'recovered' && areDisksCurrent;
-      const optionalFields = {
-        ...(saved && {
-          savedHistory: areDisksCurrent ? { hasTpmState: saved.hasTpmState } : saved,
-        }),
-        ...(templates.length > 0 && { templates }),
-        ...(autostart && { autostart }),
-        wantsProtection: this.#definitions.get(vm)?.wantsProtection,
-        ...(unconfirmedReason && !isNowConfirmed && { unconfirmed: unconfirmedReason }),
-      };
-      const facts = diskLocationFacts(this.#dependencies);
-      const definition = outcomeOf(
-        () => spec && { ...definitionOf(vm, spec, facts), ...optionalFields },
-      );
-      if (definition.ok) this.#definitions.put(vm, definition.value, done);
-      else done(definition);
-    };
-    const { fingerprintBackingFiles } = this.#dependencies.ports;
-    if (spec === null || fingerprintBackingFiles === undefined) put([]);
-    else fingerprintBackingFiles(spec, (read) => (read.ok ? put(read.value) : done(read)));
-  }
-
   #boot(vm: string, plan: BootAction, done: Completion<unknown>): void {
     const { adoption, ports } = this.#dependencies;
     const { spec } = plan;
-    const problem = this.#check(vm, spec);
+    const problem = this.startChecks.refusalOf(vm, spec);
     if (problem !== null) return done(failed(problem));
     const adopt = (onProgress: OnSlowStart, adopted: Completion<unknown>): void => {
       const open = (opened: Completion<Guest>): void => {
@@ -573,10 +434,6 @@ export class VmSubsystem implements StartChecks {
       : undefined;
     this.#peerCalls.call(peer, request, done, { timeoutMs, onProgress });
   }
-}
-
-function admittedInput(hasNoWarnings: boolean): VmInput {
-  return { type: 'admitted', hasNoWarnings };
 }
 
 function embeddedHostError(host: string): DwcpError {
