@@ -14,8 +14,8 @@ import { after, test } from 'node:test';
 import { refusePassthroughTpm } from '../../src/hypervisors/qemu/tpm/arguments.ts';
 import { withArrivingTpm } from '../../src/hypervisors/qemu/tpm/arrival.ts';
 import { checkTpmBoot } from '../../src/hypervisors/qemu/tpm/boot.ts';
-import { readSwtpmArguments } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
+import { readSwtpmArguments } from '../../src/hypervisors/vmm/swtpm-arguments.ts';
 import { tpmParametersSchema } from '../../src/ports/qemu/tpm.ts';
 import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 

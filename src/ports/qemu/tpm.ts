@@ -2,13 +2,8 @@
 
 import { z } from 'zod';
 import type { Parsed } from '../../util/input/json.ts';
+import { ENCRYPTION_KEY_OPTIONS, TPM_VERSIONS } from '../vmm/swtpm.ts';
 import { permissionsSchema } from './process-setup.ts';
-
-export const TPM_VERSIONS = ['2.0', '1.2'] as const;
-export type TpmVersion = (typeof TPM_VERSIONS)[number];
-
-/** The options with which swtpm encrypts its state: on disk, and for a migration. */
-export const ENCRYPTION_KEY_OPTIONS = ['key', 'migration-key'] as const;
 
 /** Has no zero byte, and no segment that is empty, `.` or `..`. */
 const isNormalAbsolutePath = (path: string): boolean =>

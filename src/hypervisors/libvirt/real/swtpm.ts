@@ -3,6 +3,7 @@ import { identifyProcess } from '../../process/control.ts';
 import { commandLine, readTextIfPresent } from '../../process/find.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
 import type { ServingSwtpm } from '../../vmm/handover/tpm.ts';
+import { readSwtpmArguments } from '../../vmm/swtpm-arguments.ts';
 
 export function findSwtpm(qemuPid: number): ServingSwtpm | 'unknown' | null {
   const chardev = commandLine(qemuPid).find((arg) => arg.startsWith('socket,id=chrtpm,'));
@@ -11,8 +12,7 @@ export function findSwtpm(qemuPid: number): ServingSwtpm | 'unknown' | null {
   if (!socket.endsWith('-swtpm.sock')) return 'unknown';
   const pid = Number.parseInt(readTextIfPresent(socket.replace(/sock$/, 'pid')), 10);
   const process = pid > 0 ? identifyProcess(pid) : null;
-  const args = process === null ? [] : commandLine(pid);
-  if (process === null || !args.includes('--tpmstate')) return 'unknown';
-  const state = OptionSettings.read(args[args.indexOf('--tpmstate') + 1] ?? '', 'dir');
-  return { process, statePath: state.get('dir'), handsOverLock: args.includes('--migration') };
+  if (process === null) return 'unknown';
+  // libvirt names the state by its absolute path.
+  return { process, ...readSwtpmArguments(commandLine(pid), '/', null) };
 }

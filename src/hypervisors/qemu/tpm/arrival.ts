@@ -2,8 +2,9 @@
 
 import { constants } from 'node:fs';
 import { resolve } from 'node:path';
-import { TPM_VERSIONS, type TpmParameters } from '../../../ports/qemu/tpm.ts';
+import type { TpmParameters } from '../../../ports/qemu/tpm.ts';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
+import { TPM_VERSIONS } from '../../../ports/vmm/swtpm.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isListening } from '../../process/find.ts';

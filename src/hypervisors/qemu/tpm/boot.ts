@@ -1,7 +1,7 @@
 /** Gives a VM that dwcp starts its swtpm, with the state in the directory of the TPM's socket. */
 
 import { dirname, join, resolve } from 'node:path';
-import { TPM_VERSIONS } from '../../../ports/qemu/tpm.ts';
+import { TPM_VERSIONS } from '../../../ports/vmm/swtpm.ts';
 import { missingStateError } from '../../../protocols/vms/lost-state.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isListening } from '../../process/find.ts';

@@ -4,8 +4,7 @@
  */
 
 import { basename, resolve } from 'node:path';
-import { parseArgs } from 'node:util';
-import { ENCRYPTION_KEY_OPTIONS, type TpmVersion } from '../../../ports/qemu/tpm.ts';
+import type { SwtpmSettings } from '../../../ports/vmm/swtpm.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process/control.ts';
 import {
   allPids,
@@ -15,16 +14,7 @@ import {
   readTextIfPresent,
 } from '../../process/find.ts';
 import { storage } from '../../storage/storage.ts';
-import { OptionSettings } from '../../vmm/command-line.ts';
-
-export interface SwtpmSettings {
-  readonly version: TpmVersion;
-  /** Where it writes its state. Null if that is not a directory (`backend-uri=file://`). */
-  readonly statePath: string | null;
-  readonly keys: readonly (typeof ENCRYPTION_KEY_OPTIONS)[number][];
-  /** It hands its lock over during a migration (`--migration`, from swtpm 0.8 on). */
-  readonly handsOverLock: boolean;
-}
+import { readSwtpmArguments } from '../../vmm/swtpm-arguments.ts';
 
 export interface Swtpm extends SwtpmSettings {
   readonly process: ProcessIdentity;
@@ -82,24 +72,6 @@ export async function swtpmsListeningAt(socket: string): Promise<readonly Swtpm[
     return (await Promise.all(namesakes.map(realSocketPath))).includes(path) ? [swtpm] : [];
   });
   return (await Promise.all(listeners)).flat();
-}
-
-export function readSwtpmArguments(
-  args: readonly string[],
-  workingDirectory: string,
-  defaultPath: string | null,
-): SwtpmSettings {
-  const options = { tpmstate: { type: 'string' } } as const;
-  const { values } = parseArgs({ args: [...args], options, strict: false });
-  const state = OptionSettings.read(String(values.tpmstate ?? ''), 'dir');
-  const uri = state.get('backend-uri');
-  const path = uri === null ? (state.get('dir') ?? defaultPath) : /^dir:\/\/(.+)/.exec(uri)?.[1];
-  return {
-    version: 'tpm2' in values ? '2.0' : '1.2',
-    statePath: path ? resolve(workingDirectory, path) : null,
-    keys: ENCRYPTION_KEY_OPTIONS.filter((key) => key in values),
-    handsOverLock: 'migration' in values,
-  };
 }
 
 function namedSockets(): readonly { name: string; state: string; link: string }[] {

@@ -3,7 +3,7 @@
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
-import { ENCRYPTION_KEY_OPTIONS, TPM_VERSIONS } from '../../../ports/qemu/tpm.ts';
+import { ENCRYPTION_KEY_OPTIONS, TPM_VERSIONS } from '../../../ports/vmm/swtpm.ts';
 import type { Parsed } from '../../../util/input/json.ts';
 import { type RecordRead, readRecordFile, valueIfPresent } from '../../host/record-file.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host/records.ts';

@@ -12,7 +12,7 @@
 
 import { createHash, randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
-import type { TpmVersion } from '../../../ports/qemu/tpm.ts';
+import type { TpmVersion } from '../../../ports/vmm/swtpm.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
 
