@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
 import { RealQemuInspector } from '../../src/hypervisors/qemu/real/inspector.ts';
+import type { RealLatchedProcess } from '../../src/hypervisors/qemu/real/latched-process.ts';
 import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { writeTpmRecord } from '../../src/hypervisors/qemu/tpm/record.ts';
 
@@ -22,7 +22,7 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
     restoresSettings: true,
   };
   run.writeGuestRecord(record);
-  const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;
+  const qemu = { runDirectory, reference: { pid: process.pid } } as RealLatchedProcess;
   const inspector = new RealQemuInspector(qemu, record, true);
   assert.equal(
     (await inspector.imagePathContext()).sharedFiles,

@@ -196,6 +196,10 @@ for (const suite of [['--suite', 'bookworm'], []]) {
     const { guest, disk, tpm } = await startVm(t, qemu, true);
     await assert.rejects(park(guest), /its swtpm cannot release its lock/);
     assert.equal(await toPromise((done) => guest.state(done)), 'running');
+    await assert.rejects(
+      toPromise((done) => guest.images(done)),
+      /cannot reach/,
+    );
     assert.equal(startSecondSwtpm(tpm), false);
     assert.match(String(spawnSync('qemu-io', ['-c', 'read 0 4k', disk]).stderr), /lock/);
     await unpark(guest);

@@ -4,6 +4,7 @@
  */
 
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
+import { LatchedProcess } from '../../../src/hypervisors/qemu/guest/latched-process.ts';
 import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts';
@@ -26,7 +27,9 @@ import { checkReclaims } from './true-reclaims.ts';
 
 export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
   const { clock } = guests.host;
-  const process = new SimQemuProcess(guests, qemu);
+  const unlatched = new SimQemuProcess(guests, qemu);
+  const memory = simSourceMemory(guests, unlatched);
+  const process = new LatchedProcess(unlatched, clock, (run) => memory.host.later(run));
   const description: GuestDescription = {
     kind: 'qemu',
     name: qemu.vm,
@@ -40,8 +43,8 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
     clock,
     description,
     files: filesOf(qemu),
-    inspector: inspectorOf(guests, process, description),
-    memory: simSourceMemory(guests, process),
+    inspector: inspectorOf(guests, qemu, process, description),
+    memory,
     disks: new GuestDisks({
       monitor: process,
       process,
@@ -75,7 +78,8 @@ function filesOf(qemu: SimQemu): GuestFiles {
  */
 function inspectorOf(
   guests: HostGuests,
-  process: SimQemuProcess,
+  qemu: SimQemu,
+  process: LatchedProcess,
   description: GuestDescription,
 ): QemuInspector {
   const { clock } = guests.host;
@@ -84,8 +88,8 @@ function inspectorOf(
     process.execute('query-migrate', {}, (query) =>
       done(query.ok ? attempt(() => read(query.value)) : query),
     );
-  const args = process.qemu.ram === null ? [] : [SHARED_RAM_ARGUMENT];
-  const obstacle = process.qemu.ram === null ? 'its RAM is not in a shared file' : null;
+  const args = qemu.ram === null ? [] : [SHARED_RAM_ARGUMENT];
+  const obstacle = qemu.ram === null ? 'its RAM is not in a shared file' : null;
   return {
     readNeeds: (known, done) => ask(done, () => known),
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
@@ -95,10 +99,10 @@ function inspectorOf(
       ask(done, (answer) => throwIfAlreadyMigrating(name, parseMigrationInfo(answer))),
     checkLaunchUnchanged: (described, done) =>
       runSteps(clock, checkDrivesUnchanged(process, described), done),
-    openFiles: () => process.qemu.block.images.map(({ path }) => path),
+    openFiles: () => qemu.block.images.map(({ path }) => path),
     commandLine: () => [],
     readImages: (done) => {
-      const files = process.qemu.block.images.map(({ path }) => path);
+      const files = qemu.block.images.map(({ path }) => path);
       const sharedFiles = new Set(files.filter((file) => file.startsWith('/shared/')));
       const pathContext = { resolve: (file: string) => file, sharedFiles };
       process.execute('query-block', {}, (query) =>

@@ -46,7 +46,6 @@ import { readFault, unpause, wakeIfAsleep } from '../../vmm/run-state.ts';
 import { openOutgoing } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import { GuestDescriber } from './describer.ts';
-import { LatchedProcess } from './latched-process.ts';
 import { MigrationSettingsRestorer } from './settings-restorer.ts';
 import { ShutdownWatch } from './shutdown-watch.ts';
 
@@ -81,10 +80,8 @@ export class QemuGuest implements Guest {
   #onExit: (error: DwcpError | null) => void = () => {};
   #exitResult: { readonly error: DwcpError | null } | null = null;
 
-  constructor(unlatched: QemuGuestDependencies) {
-    const { clock, memory } = unlatched;
-    const process = new LatchedProcess(unlatched.process, clock, (run) => memory.host.later(run));
-    const dependencies = { ...unlatched, process };
+  constructor(dependencies: QemuGuestDependencies) {
+    const { clock, process } = dependencies;
     this.parking = process.parking;
     this.reference = process.reference;
     this.description = dependencies.description;

@@ -1,4 +1,4 @@
-/** A QEMU behind its parking latch. Everything of the driver that can let the VM run goes through here. */
+/** A QEMU behind its parking latch. Every command and signal of the driver goes through here. */
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';

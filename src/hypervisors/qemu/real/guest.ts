@@ -20,11 +20,11 @@ import { QemuGuest } from '../guest/guest.ts';
 import { destinationSocketsOf } from '../host-files/destination-sockets.ts';
 import { PendingCommands } from '../network/pending-commands.ts';
 import { RecoveredNetworkArrival } from '../network/recovered-arrival.ts';
-import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { QemuWithSwtpm } from '../tpm/qemu-process.ts';
 import { guestFiles } from './files.ts';
 import { RealQemuInspector } from './inspector.ts';
+import { RealLatchedProcess } from './latched-process.ts';
 import { sourceMemory } from './source-memory.ts';
 
 export interface RealQemuGuestDependencies {
@@ -41,7 +41,7 @@ export interface RealQemuGuestDependencies {
 
 export class RealQemuGuest extends QemuGuest {
   readonly runDirectory: string;
-  readonly #process: RealQemuProcess;
+  readonly #process: RealLatchedProcess;
   readonly #inspector: RealQemuInspector;
   readonly #args: readonly string[];
   readonly #networkArrival: RecoveredNetworkArrival;
@@ -55,12 +55,14 @@ export class RealQemuGuest extends QemuGuest {
       qmp,
       directUnderKvm = DEFAULT_DIRECT_UNDER_KVM,
     } = dependencies;
-    const process = new QemuWithSwtpm(
+    const clock = systemClock();
+    const unlatched = new QemuWithSwtpm(
       reference,
       runDirectory,
       qmp,
       cannotAccessDataDirectory(reference.pid),
     );
+    const process = new RealLatchedProcess(unlatched, clock);
     const inspector = new RealQemuInspector(process, record, directUnderKvm);
     const description: GuestDescription = {
       kind: 'qemu',
@@ -70,7 +72,6 @@ export class RealQemuGuest extends QemuGuest {
       machine: record.machine,
       launch: EMPTY_LAUNCH,
     };
-    const clock = systemClock();
     const dataDir = dataDirectoryOf(runDirectory);
     const host = realDiskHost({ dataDir, qemu: dependencies.qemu ?? DEFAULT_QEMU });
     const processDisks = realProcessDisks(reference.pid, runDirectory);
@@ -125,7 +126,7 @@ export class RealQemuGuest extends QemuGuest {
     return this.#hostPageBytes;
   }
 
-  qmp(): Promise<Qmp> {
+  qmp(): Promise<QmpClient> {
     return this.#process.qmp();
   }
 

@@ -58,7 +58,6 @@ import { withSharedRam } from '../launch/shared-ram.ts';
 import { checkTapsInSysfs } from '../network/changes.ts';
 import { readAttachments } from '../network/read-attachments.ts';
 import { warnAboutTaps } from '../network/source-warnings.ts';
-import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, RunDirectoryRecords } from '../run-directory.ts';
 import { queryBlockDevices } from '../runtime/blocks.ts';
 import { describeRunTimeState } from '../runtime/run-time.ts';
@@ -67,9 +66,10 @@ import { describeChangeSince } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
 import { readTpmRecord, tpmRecordChangeStamp, tpmStateOf } from '../tpm/record.ts';
 import { BlockDeviceWatch } from './block-watch.ts';
+import type { RealLatchedProcess } from './latched-process.ts';
 
 export class RealQemuInspector implements QemuInspector {
-  readonly #process: RealQemuProcess;
+  readonly #process: RealLatchedProcess;
   readonly #pid: number;
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
@@ -78,7 +78,7 @@ export class RealQemuInspector implements QemuInspector {
   #pendingQmpSnapshot: Promise<QmpClient> | null = null;
   #cachedImagePathContext: (ImagePathContext & { readonly version: string }) | null = null;
 
-  constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
+  constructor(process: RealLatchedProcess, record: QemuRecord, directUnderKvm: boolean) {
     this.#process = process;
     this.#pid = process.reference.pid;
     this.#record = record;

@@ -12,16 +12,16 @@ import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { outgoingDisksOf } from '../../vmm/disk-parameters.ts';
 import { deduplicateWithOfferedDisks } from '../../vmm/disks/references.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { openByteCarrier } from '../../vmm/stream/byte-carrier.ts';
 import { planVideoRescan } from '../../vmm/stream/emulation-faults.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
-import type { RealQemuProcess } from '../process.ts';
+import type { RealLatchedProcess } from './latched-process.ts';
 
-export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
+export function sourceMemory(process: RealLatchedProcess, memoryBytes: number): SourceMemory {
   const { name, pid } = process.reference;
   return {
     host: nativePageOperations,
@@ -48,7 +48,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
   };
 }
 
-async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
+async function findAndTrackRam(qmp: QmpClient, pid: number, vm: string): Promise<TrackedRam> {
   const [ram, rescan] = await Promise.all([findRam(qmp, pid), planVideoRescan(qmp, pid)]);
   if ('reason' in ram)
     throw new DwcpError(
@@ -68,7 +68,7 @@ async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<Track
   };
 }
 
-async function checkSharedRamExcluded(qmp: Qmp, sharedRamBytes: number): Promise<void> {
+async function checkSharedRamExcluded(qmp: QmpClient, sharedRamBytes: number): Promise<void> {
   const { totalBytes } = parseMigrationInfo(await qmp.ask('query-migrate'));
   if (totalBytes < sharedRamBytes) return;
   // A large total does not yet prove that QEMU will send the shared RAM, because video memory may
