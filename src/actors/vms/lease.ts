@@ -8,8 +8,8 @@ import {
   type HolderEffect,
   type HolderInput,
   LeaseHolder,
-  type LocalVm,
 } from '../../protocols/vms/protection/holder.ts';
+import type { LocalVm } from '../../protocols/vms/protection/leased-vms.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';

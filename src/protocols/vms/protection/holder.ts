@@ -5,27 +5,17 @@
  */
 
 import type { GuardedVm, Watchdog } from '../../../ports/guard.ts';
-import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { RenewCommand } from '../../../ports/ownership/host-lease.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { HostKnowledge } from '../procedure.ts';
+import { GuardList } from './guard-list.ts';
 import { LeasedVm } from './leased-vm.ts';
+import { type CoverageKnowledge, isAmong, LeasedVms } from './leased-vms.ts';
 
-export interface HolderKnowledge
-  extends Pick<
-    HostKnowledge,
-    'self' | 'log' | 'group' | 'settings' | 'isProtected' | 'isShuttingDown'
-  > {
+export interface HolderKnowledge extends CoverageKnowledge, Pick<HostKnowledge, 'settings'> {
   readonly bootCount: number;
   /** The log has recorded this agent's start, which ended the lease of the agent before it. */
   readonly hasBegun: () => boolean;
-  /** The processes that this agent manages. */
-  readonly localVms: () => readonly LocalVm[];
-}
-
-export interface LocalVm {
-  readonly reference: GuestReference;
-  readonly epoch: number;
 }
 
 /** `nowUs` is the guard's time. */
@@ -54,13 +44,13 @@ interface Renewal {
 }
 
 const RENEWALS_PER_LEASE = 8;
-const GUARD_RETRY_US = 1_000_000;
 /** An agent that stops waits this long for the log, and then parks its VMs instead. */
 const RELEASE_TIMEOUT_US = 3_000_000;
 
 export class LeaseHolder {
   readonly #knowledge: HolderKnowledge;
-  readonly #vms = new Map<string, LeasedVm>();
+  readonly #guard = new GuardList();
+  readonly #vms: LeasedVms;
   #nowUs = 0;
   #hasInherited = false;
   #releasedAtUs: number | null = null;
@@ -68,31 +58,26 @@ export class LeaseHolder {
   #sequence = 0;
   #lastRenewal: Renewal | null = null;
   #isRenewing = false;
-  /** Null unless the guard has answered its last call with a success. */
-  #watchdog: Watchdog | null = null;
-  /** When to send the guard its list. Null while it has the current one. */
-  #watchDueUs: number | null = null;
-  /** The VMs of the call to the guard that is under way. */
-  #watchedVms: readonly LeasedVm[] | null = null;
 
   constructor(knowledge: HolderKnowledge) {
     this.#knowledge = knowledge;
+    this.#vms = new LeasedVms(knowledge, () => this.#guard.onChanged());
   }
 
   get isIdle(): boolean {
-    return this.#vms.size === 0 && this.#watchDueUs === null;
+    return this.#vms.all.length === 0 && this.#guard.isIdle;
   }
 
   /** After `release`: nothing more can be done for the VMs. */
   get isReleased(): boolean {
     const isSettled = (vm: LeasedVm): boolean => vm.phases.is('parked') || vm.hasFailedToPark;
     // A guard that is just restarting still has its deadlines, so a failed call is repeated.
-    const isWatchDue = this.#isReleaseOverdue()
-      ? this.#watchDueUs === 0
-      : this.#watchDueUs !== null;
-    const isGuardTold = this.#hasInherited && this.#watchedVms === null && !isWatchDue;
-    const areVmsSettled = this.#isReleaseOverdue() && [...this.#vms.values()].every(isSettled);
-    return this.#releasedAtUs !== null && isGuardTold && (this.#vms.size === 0 || areVmsSettled);
+    const isRetryOver = this.#guard.isIdle || this.#isReleaseOverdue();
+    const isGuardTold = this.#hasInherited && this.#guard.isAnswered && isRetryOver;
+    const areVmsSettled = this.#isReleaseOverdue() && this.#vms.all.every(isSettled);
+    return (
+      this.#releasedAtUs !== null && isGuardTold && (this.#vms.all.length === 0 || areVmsSettled)
+    );
   }
 
   /** Whether the VM's time has run out, so that the guard may be what ended it. */
@@ -105,7 +90,7 @@ export class LeaseHolder {
     this.#nowUs = input.nowUs;
     const effects = this.#receive(input);
     if (!this.#hasInherited) return effects;
-    this.#updateList();
+    if (this.#knowledge.hasBegun()) this.#vms.update();
     return [...effects, ...this.#parkOverdueVms(), ...this.#watchIfDue(), ...this.#renewIfDue()];
   }
 
@@ -132,6 +117,7 @@ export class LeaseHolder {
       }
       case 'release':
         this.#releasedAtUs ??= this.#nowUs;
+        this.#vms.release();
         return [];
     }
   }
@@ -144,79 +130,22 @@ export class LeaseHolder {
       const vm = new LeasedVm(reference, null);
       vm.extend(deadlineUs - leaseUs, leaseUs);
       vm.phases.enter('running');
-      this.#add(vm);
+      this.#vms.add(vm);
       if (!isParked) return [];
       vm.phases.enter('parked');
       return this.#park(vm);
     });
   }
 
-  #add(vm: LeasedVm): void {
-    this.#vms.set(vm.name, vm);
-    this.#watchDueUs = 0;
-  }
-
-  #remove(vm: LeasedVm): void {
-    this.#vms.delete(vm.name);
-    this.#watchDueUs = 0;
-  }
-
-  /** Without a leader a new VM waits, because its first renewal could only get it parked. */
-  #updateList(): void {
-    const { hasBegun, group, log, self } = this.#knowledge;
-    if (!hasBegun()) return;
-    const wantedVms = this.#wantedVms();
-    for (const vm of this.#vms.values()) {
-      const entry = log().get(vm.name);
-      if (entry?.owner === self) vm.epoch ??= entry.epoch;
-      const isNeeded = vm.phases.is('new') ? isAmong(vm, wantedVms) : this.#owns(vm);
-      if (isNeeded || vm.phases.is('leaving')) continue;
-      // After a takeover the VM stays held until the node has killed it.
-      if (vm.isHeld && this.#hasMigratedAway(vm)) this.#leave(vm);
-      else this.#remove(vm);
-    }
-    if (group().leader === null) return;
-    for (const [name, { reference, epoch }] of wantedVms)
-      if (!this.#vms.has(name)) this.#add(new LeasedVm(reference, epoch));
-  }
-
-  #wantedVms(): ReadonlyMap<string, LocalVm> {
-    const { localVms, isProtected, isShuttingDown, log, self } = this.#knowledge;
-    // The last hosts of a cluster that shuts down lose their quorum before their guests are done.
-    if (this.#releasedAtUs !== null || isShuttingDown()) return new Map();
-    const vms = localVms().filter(({ reference: { name }, epoch }) => {
-      const entry = log().get(name);
-      return entry?.owner === self && entry.epoch === epoch && isProtected(name);
-    });
-    return new Map(vms.map((vm) => [vm.reference.name, vm]));
-  }
-
-  #owns({ name, epoch }: LeasedVm): boolean {
-    const entry = this.#knowledge.log().get(name);
-    return entry?.owner === this.#knowledge.self && entry.epoch === epoch;
-  }
-
-  /** If so, the migration decides what becomes of the process. */
-  #hasMigratedAway({ name, epoch }: LeasedVm): boolean {
-    const entry = this.#knowledge.log().get(name);
-    const isNextEpoch = epoch === null || entry?.epoch === epoch + 1;
-    return isNextEpoch && entry?.by.type === 'migrated' && entry.by.from === this.#knowledge.self;
-  }
-
-  #leave(vm: LeasedVm): void {
-    vm.phases.enter('leaving');
-    this.#watchDueUs = 0;
-  }
-
   #parkOverdueVms(): readonly HolderEffect[] {
-    return [...this.#vms.values()]
+    return this.#vms.all
       .filter((vm) => vm.phases.is('running', 'resuming') && !this.#mayRun(vm))
       .flatMap((vm) => this.#park(vm));
   }
 
   /** That includes an inherited VM that had not answered this agent yet. */
   #retryFailedParks(): readonly HolderEffect[] {
-    return [...this.#vms.values()]
+    return this.#vms.all
       .filter((vm) => vm.hasFailedToPark)
       .filter(
         (vm) => vm.phases.is('parked') || (vm.phases.is('parking') && this.#nowUs < vm.deadlineUs),
@@ -245,41 +174,30 @@ export class LeaseHolder {
   }
 
   #onParked(attempt: number, isConfirmed: boolean): void {
-    const vm = [...this.#vms.values()].find(({ parkAttempt }) => parkAttempt === attempt);
+    const vm = this.#vms.all.find(({ parkAttempt }) => parkAttempt === attempt);
     if (vm === undefined) return;
     vm.parkAttempt = null;
     vm.hasFailedToPark = !isConfirmed;
     if (!isConfirmed || !vm.phases.is('parking')) return;
     vm.phases.enter('parked');
-    this.#watchDueUs = 0;
+    this.#guard.onChanged();
   }
 
   #watchIfDue(): readonly HolderEffect[] {
-    const newVms = [...this.#vms.values()].filter((vm) => vm.phases.is('new'));
-    if (newVms.some((vm) => !vm.mayRunAt(this.#nowUs))) this.#watchDueUs ??= 0;
-    if (this.#watchedVms !== null || this.#watchDueUs === null || this.#nowUs < this.#watchDueUs)
-      return [];
-    this.#watchDueUs = null;
-    this.#watchedVms = [...this.#vms.values()];
-    const vms = this.#watchedVms.filter((vm) => !vm.phases.is('leaving'));
+    const { all } = this.#vms;
+    const newVms = all.filter((vm) => vm.phases.is('new'));
+    if (newVms.some((vm) => !vm.mayRunAt(this.#nowUs))) this.#guard.refresh();
+    if (!this.#guard.beginCallIfDue(all, this.#nowUs)) return [];
     for (const vm of newVms) vm.extend(this.#nowUs, this.#leaseUs());
+    const vms = all.filter((vm) => !vm.phases.is('leaving'));
     return [{ type: 'watch', vms: vms.map((vm) => vm.guardEntry) }];
   }
 
+  /** Only now may a VM resume, because the guard kills one that thaws while its list says parked. */
   #onWatched(outcome: Outcome<Watchdog>): readonly HolderEffect[] {
-    const vms = this.#watchedVms ?? [];
-    this.#watchedVms = null;
-    this.#watchdog = outcome.ok ? outcome.value : null;
-    if (!outcome.ok) {
-      // A guard that was never reached needs no empty list.
-      if (vms.length > 0 || this.#sequence > 0) this.#watchDueUs ??= this.#nowUs + GUARD_RETRY_US;
-      return [];
-    }
-    for (const vm of vms) vm.isGuarded = true;
-    // The guard kills a VM that thaws while its list says parked.
-    if (this.#watchDueUs !== null) return [];
+    const vms = this.#guard.onAnswer(outcome, this.#nowUs, this.#sequence > 0);
     return vms.flatMap((vm) => {
-      if (vm.phases.is('leaving')) this.#vms.delete(vm.name);
+      if (vm.phases.is('leaving')) this.#vms.forget(vm);
       else if (vm.phases.is('resuming') && this.#mayRun(vm)) vm.phases.enter('running');
       else return [];
       return { type: 'unpark', vm: vm.name };
@@ -289,11 +207,10 @@ export class LeaseHolder {
   /** There is one renewal at a time. Without a quorum it waits, and is then soon followed by a fresh one. */
   #renewIfDue(): readonly HolderEffect[] {
     const { self: host, bootCount, hasBegun } = this.#knowledge;
-    if (this.#isRenewing || this.#vms.size === 0 || !hasBegun()) return [];
-    const wantedVms = this.#wantedVms();
-    const vms = [...this.#vms.values()].filter((vm) => vm.isGuarded && isAmong(vm, wantedVms));
-    const isGuardCurrent = this.#watchedVms === null && this.#watchDueUs === null;
-    const watchdog = isGuardCurrent ? this.#watchdog : null;
+    if (this.#isRenewing || this.#vms.all.length === 0 || !hasBegun()) return [];
+    const wantedVms = this.#vms.wantedVms();
+    const vms = this.#vms.all.filter((vm) => vm.isGuarded && isAmong(vm, wantedVms));
+    const { watchdog } = this.#guard;
     // Only the end of the lease needs no guard.
     if ((watchdog === null && wantedVms.size > 0) || !this.#isRenewalDue(vms)) return [];
     for (const vm of vms) if (vm.phases.is('new')) vm.phases.enter('running');
@@ -320,17 +237,17 @@ export class LeaseHolder {
   #onRenewed(): void {
     const renewal = this.#lastRenewal;
     if (renewal === null) return;
-    for (const vm of this.#vms.values()) {
-      if (vm.phases.is('new', 'leaving') || !this.#owns(vm)) continue;
+    for (const vm of this.#vms.all) {
+      if (vm.phases.is('new', 'leaving') || !this.#vms.owns(vm)) continue;
       if (renewal.vms.has(vm)) this.#extend(vm, renewal);
-      else if (vm.isHeld) this.#leave(vm);
-      else this.#remove(vm);
+      else if (vm.isHeld) this.#vms.leave(vm);
+      else this.#vms.remove(vm);
     }
   }
 
   #extend(vm: LeasedVm, { sentUs, leaseUs }: Renewal): void {
     vm.extend(sentUs, leaseUs);
-    this.#watchDueUs = 0;
+    this.#guard.onChanged();
     if (!vm.phases.is('parking', 'parked') || !this.#mayRun(vm)) return;
     vm.phases.enter('resuming');
     vm.parkAttempt = null;
@@ -340,9 +257,4 @@ export class LeaseHolder {
   #leaseUs(): number {
     return this.#knowledge.settings()['failover.leaseMs'] * 1000;
   }
-}
-
-function isAmong(vm: LeasedVm, vms: ReadonlyMap<string, LocalVm>): boolean {
-  const other = vms.get(vm.name);
-  return other !== undefined && vm.isProcess(other.reference) && other.epoch === vm.epoch;
 }
