@@ -65,9 +65,11 @@ export const FILL_PERCENT = 80;
 const SERVER = 'Debian with PostgreSQL, 1 GiB of private RAM that is mostly page cache';
 /** On a slow link the level decides. More channels than cores gain nothing. */
 const CHANNELS = Math.min(8, availableParallelism());
-const XBZRLE = xbzrle(DEBIAN_BYTES);
 
-/** The worst of a case's matches counts. */
+/**
+ * The worst of a case's matches counts. XBZRLE excludes compression, so its first pass alone takes
+ * longer than a whole migration with zstd. It is tried only where it is at its best.
+ */
 export const CASES = {
   server: (workload) => [
     {
@@ -124,11 +126,8 @@ export const CASES = {
     {
       ...againstBest(workload, 'Redis with 400,000 orders under 8,000 SETs a second', {
         guest: 'busy Redis',
-        megabitsPerSec: 100,
-        tunings: [
-          shrinking(4, throttled(zstd(CHANNELS, 6), 99)),
-          shrinking(8, throttled(XBZRLE, 99)),
-        ],
+        megabitsPerSec: 50,
+        tunings: [9, 6].map((level) => shrinking(3, throttled(zstd(CHANNELS, level), 99))),
       }),
       ratioMax: 0.5,
       spares: 'work',
@@ -139,10 +138,7 @@ export const CASES = {
       ...againstBest(workload, 'PostgreSQL with 120,000 orders, which pgbench updates at random', {
         guest: 'busy PostgreSQL',
         megabitsPerSec: 50,
-        tunings: [
-          shrinking(4, throttled(zstd(CHANNELS, 6), 99)),
-          shrinking(2, throttled(XBZRLE, 99)),
-        ],
+        tunings: [9, 12].map((level) => shrinking(3, throttled(zstd(CHANNELS, level), 99))),
       }),
       ratioMax: 0.7,
       spares: 'work',
@@ -152,8 +148,11 @@ export const CASES = {
     {
       ...againstBest(workload, '30,000 writes of 20 bytes a second, all over 640 MiB of rows', {
         guest: 'small updates',
-        megabitsPerSec: 150,
-        tunings: [shrinking(4, throttled(zstd(CHANNELS, 3), 99)), shrinking(20, XBZRLE)],
+        megabitsPerSec: 100,
+        tunings: [
+          shrinking(4, throttled(zstd(CHANNELS, 6), 99)),
+          shrinking(20, xbzrle(DEBIAN_BYTES)),
+        ],
       }),
       ratioMax: 0.5,
       spares: 'throttle',
@@ -164,7 +163,7 @@ export const CASES = {
       ...againstBest(workload, '24 MiB rewritten with random bytes at 10,000 pages a second', {
         guest: 'random writes',
         megabitsPerSec: 40,
-        tunings: [throttled(zstd(CHANNELS, 9), 99)],
+        tunings: [shrinking(2, throttled(zstd(CHANNELS, 12), 99))],
       }),
       ratioMax: 0.5,
     },
@@ -187,7 +186,7 @@ export const CASES = {
         {
           guest: 'server with a local overlay',
           megabitsPerSec: 100,
-          tunings: [shrinking(4, zstd(CHANNELS, 9)), shrinking(4, zstd(CHANNELS, 6))],
+          tunings: [9, 6].map((level) => shrinking(4, zstd(CHANNELS, level))),
         },
       ),
       ratioMax: 0.33,
@@ -203,7 +202,7 @@ export const CASES = {
       ...againstBest(workload, work, {
         guest,
         megabitsPerSec: 50,
-        tunings: [shrinking(4, zstd(CHANNELS, 9)), shrinking(4, zstd(CHANNELS, 12))],
+        tunings: [9, 12].map((level) => shrinking(4, zstd(CHANNELS, level))),
       }),
       ratioMax: 0.8,
     })),

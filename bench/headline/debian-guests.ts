@@ -29,7 +29,6 @@ const SQL = `${AS_OWNER} psql -qtA`;
 const PGBENCH = `${AS_OWNER} pgbench --no-vacuum --time 1000000`;
 const LOAD = '/srv/debian-load';
 const STOP_LOAD = 'kill $! && wait $!';
-const CATALOG_DIGEST = `${SQL} -c 'SELECT sum(views), sum(hashtext(record)) FROM catalog'`;
 const ORDER_COUNT = 120_000;
 const VISIT = `WITH seen AS (UPDATE orders SET views = views + 1 WHERE id = ANY (ARRAY(
     SELECT (random() * ${ORDER_COUNT})::integer FROM generate_series(1, :rows))) RETURNING 1)
@@ -42,10 +41,10 @@ const SERVER: Role = {
   start: `tar -c usr var/lib boot 2> /dev/null | cat > /dev/null;
     until ${SQL} -c "SELECT pg_prewarm('catalog')" &> /dev/null; do sleep 1; done;
     { ${PGBENCH} --rate 20 --file /srv/transaction.sql > /dev/null & }`,
-  // The table must be the same when it is read from the disk again.
-  check: `kill $! && sleep 0.2 && digest=$(${CATALOG_DIGEST}) &&
-    pg_ctlcluster 15 main stop && sync && echo 1 > /proc/sys/vm/drop_caches &&
-    pg_ctlcluster 15 main start && [ "$digest" = "$(${CATALOG_DIGEST})" ]`,
+  // The database's files must be the same on the disk as in the page cache.
+  check: `kill -STOP $! && systemctl kill --signal STOP postgresql@15-main &&
+    find /var/lib/postgresql -size +1M -print0 |
+    xargs -0 -I @ sh -c 'dd if=@ iflag=direct bs=1M status=none | cmp - @'`,
   unitsPerSec: 20,
 };
 

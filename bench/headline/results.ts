@@ -79,7 +79,7 @@ function matchResult(
     .map(({ name, withinMs = 0 }) =>
       compared(`${name}, unfinished`, total.ours.samples, [withinMs]),
     );
-  const throttled = ours.moves.filter(({ steps }) => steps.some((step) => /throttl/.test(step)));
+  const throttled = ours.moves.filter(({ throttle }) => throttle !== null);
   const growth = growthOf(ours, small, furtherBytes);
   const targets: Target[] = [
     ...total.peers
@@ -142,6 +142,15 @@ function matchResult(
       'bytes',
       ours.moves.map((migration) => migration.agentBytes),
     ),
+    ...(throttled.length > 0
+      ? [
+          alone(
+            'throttled',
+            'ms',
+            ours.moves.map(({ throttle }) => throttle?.ms ?? 0),
+          ),
+        ]
+      : []),
     ...growth.map((mib) => alone("an agent's private memory per further GiB", 'MiB', [mib])),
     ...peers
       .filter(({ failures }) => failures > 0)

@@ -27,11 +27,12 @@ export function describeRound(progress: MigrationProgress, afterMs: number): str
 
 export function describeMigration(migration: VmMigration): string[] {
   const { runningMs, downtimeMs, wireBytes, agentBytes, indexedBytes, referencedBytes } = migration;
-  const { work, steps } = migration;
+  const { work, throttle } = migration;
   const facts = [
     `${Math.round(runningMs)} ms, downtime ${Math.round(downtimeMs)} ms`,
     `${formatBytes(wireBytes)} sent`,
     work && `${Math.round(work.lostMs)} ms of work lost at ${Math.round(work.unitsPerSec)} units/s`,
+    throttle && `throttled by ${Math.round(throttle.percent)} % for ${Math.round(throttle.ms)} ms`,
     indexedBytes > 0 &&
       `${formatBytes(indexedBytes)} indexed, ${formatBytes(referencedBytes)} by reference`,
     agentBytes > 0 && `agent ${formatBytes(agentBytes)}`,
@@ -48,7 +49,6 @@ export function describeMigration(migration: VmMigration): string[] {
   });
   return [
     facts.filter(Boolean).join(', '),
-    ...(steps.length > 0 ? [`steps: ${steps.join(', ')}`] : []),
     `ms: ${parts.join(', ')}`,
     `processor s/GB: ${loads.join(', ')}`,
   ];

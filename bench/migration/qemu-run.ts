@@ -47,8 +47,8 @@ export interface VmMigration extends Omit<GuestObservation, 'fault'> {
   /** What dwcp's source and destination read from the VM's shared disks. */
   readonly indexedBytes: number;
   readonly referencedBytes: number;
-  /** What dwcp did to make the migration converge. */
-  readonly steps: readonly string[];
+  /** How long dwcp throttled the VM, and by how much on average. */
+  readonly throttle: { readonly ms: number; readonly percent: number } | null;
 }
 
 export interface VmHosts {
@@ -79,7 +79,7 @@ export const DOWNTIME_LIMIT_MS = 300;
 export const MIGRATION_TIMEOUT_MS = 1_200_000;
 /** `query-migrate` takes QEMU's global lock, so frequent polls would slow the peer down. */
 const POLL_MS = 250;
-const WITHOUT_AGENTS = { agentBytes: 0, indexedBytes: 0, referencedBytes: 0, steps: [] };
+const WITHOUT_AGENTS = { agentBytes: 0, indexedBytes: 0, referencedBytes: 0, throttle: null };
 
 /** Resolves with null if the migration takes longer than `withinMs`. */
 export async function migrateWithQemu(
@@ -168,9 +168,11 @@ export async function migrateWithAgents(
       assert(fault === null, `the guest is what it was: ${fault}`);
       const guest = (await clientOf(cluster, 'b').guests()).find((each) => each.name === run.name);
       assert(guest?.state === 'running', `"${run.name}" runs on b`);
-      const { wireBytes, indexedBytes, referencedBytes, steps } = receipt;
+      const { wireBytes, indexedBytes, referencedBytes, throttledMs } = receipt;
+      const throttle =
+        throttledMs > 0 ? { ms: throttledMs, percent: receipt.throttledPercent } : null;
       const bytes = { wireBytes, indexedBytes, referencedBytes, memoryBytes: run.vm.memoryBytes };
-      return { ...times, ...seen, ...bytes, steps };
+      return { ...times, ...seen, ...bytes, throttle };
     } finally {
       await removeVm(cluster, run.name);
     }
@@ -179,7 +181,7 @@ export async function migrateWithAgents(
 
 type Timed = Omit<
   VmMigration,
-  'downtimeMs' | 'steps' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`
+  'downtimeMs' | 'throttle' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`
 > & {
   readonly receipt: MigrationReceipt;
 };

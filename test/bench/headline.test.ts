@@ -26,7 +26,7 @@ function fakeMigration(runningMs: number, downtimeMs = 100, agentBytes = 0): VmM
   const load = { cpuMs: 3000, busiestThread: { name: 'agent main', cpuMs: 1000 } };
   const bytes = { wireBytes: 1, memoryBytes: 2e9, indexedBytes: 0, referencedBytes: 0, agentBytes };
   const loads = { source: load, destination: load };
-  return { ...times, ...bytes, timeline, loads, cpuMs, steps: [] };
+  return { ...times, ...bytes, timeline, loads, cpuMs, throttle: null };
 }
 
 test("benchmark contenders run in turns, a competitor's fastest tuning is used, and a failed run is repeated", async () => {
