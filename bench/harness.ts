@@ -2,8 +2,10 @@
  * Alternates runs of dwcp and of its competitors (A B A B), so that changes in machine load affect
  * all alike.
  */
-import { existsSync, readFileSync } from 'node:fs';
-import { cpus, release } from 'node:os';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { cpus, release, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { withCleanUp } from '../src/lab/interruption.ts';
 import { currentGitCommit } from '../src/system/commit.ts';
 import { assert } from '../src/util/assert.ts';
 import type {
@@ -18,46 +20,88 @@ import type {
 } from './document.ts';
 import { assertAboveFloor, pairwise, summarize } from './statistics.ts';
 
-export interface Contender {
+export interface Contender<Run = number> {
   readonly name: string;
-  /** One whole run; resolves with its figure in the unit of the case. */
-  readonly run: () => Promise<number>;
+  /** One whole run; resolves with its figures. */
+  readonly run: () => Promise<Run>;
 }
 
-export interface CaseOptions {
+/** A contender's runs, without its warm-ups. */
+export interface Runs<Run> {
+  readonly name: string;
+  readonly runs: readonly Run[];
+}
+
+export interface Turns {
+  readonly repetitions: number;
+  readonly warmups: number;
+  readonly onProgress: BenchRunOptions['onProgress'];
+}
+
+export interface CaseOptions extends Turns {
   readonly case: string;
   readonly unit: string;
   readonly higherIsBetter: boolean;
   readonly ours: Contender;
   readonly peers: readonly Contender[];
   readonly floor: Floor | null;
-  readonly repetitions: number;
-  readonly warmups: number;
   readonly targets?: (ours: Summary, peers: readonly PeerResult[]) => readonly Target[];
-  readonly onProgress: BenchRunOptions['onProgress'];
 }
 
-export async function measureCase(options: CaseOptions): Promise<BenchResult> {
-  assert(options.repetitions >= 1 && options.warmups >= 0, 'a case runs at least once');
-  const contenders = [options.ours, ...options.peers];
-  const samples = contenders.map((): number[] => []);
-  for (let run = -options.warmups; run < options.repetitions; run += 1) {
-    for (const [index, contender] of contenders.entries()) {
-      const value = await contender.run();
-      options.onProgress(
-        `${options.case}: ${contender.name} ${run < 0 ? 'warm-up' : `run ${run + 1}`}: ` +
-          `${formatFigure(value)} ${options.unit}`,
-      );
-      if (run >= 0) samples[index]?.push(value);
+export async function runInTurns<Run>(
+  what: string,
+  contenders: readonly Contender<Run>[],
+  { repetitions, warmups, onProgress }: Turns,
+  describe: (run: Run) => string,
+): Promise<readonly Runs<Run>[]> {
+  assert(repetitions >= 1 && warmups >= 0, 'a case runs at least once');
+  const all = contenders.map((contender) => ({ ...contender, runs: [] as Run[] }));
+  for (let turn = -warmups; turn < repetitions; turn += 1) {
+    for (const { name, run, runs } of all) {
+      const figures = await run();
+      const which = turn < 0 ? 'warm-up' : `run ${turn + 1}`;
+      onProgress(`${what}: ${name} ${which}: ${describe(figures)}`);
+      if (turn >= 0) runs.push(figures);
     }
   }
-  const [mine = [], ...theirs] = samples;
-  assertAboveFloor(options.case, mine, options.higherIsBetter, options.floor);
-  const ours = summarize(mine);
-  const peers = options.peers.map((peer, index) => pairwise(peer.name, mine, theirs[index] ?? []));
-  const { unit, higherIsBetter, floor } = options;
-  const targets = options.targets?.(ours, peers) ?? [];
-  return { case: options.case, unit, higherIsBetter, ours, peers, targets, floor };
+  return all;
+}
+
+/** One figure of runs that took turns. The first contender is dwcp, and the others are its peers. */
+export function resultOf<Run>(
+  caseName: string,
+  unit: string,
+  higherIsBetter: boolean,
+  [ours, ...peers]: readonly Runs<Run>[],
+  take: (run: Run) => number,
+  floor: Floor | null = null,
+): BenchResult {
+  const samples = ours?.runs.map(take) ?? [];
+  assertAboveFloor(caseName, samples, higherIsBetter, floor);
+  const compared = peers.map(({ name, runs }) => pairwise(name, samples, runs.map(take)));
+  return { ...sideResult(caseName, unit, higherIsBetter, samples, compared), floor };
+}
+
+/** For runs that have one figure each. */
+export async function measureCase(options: CaseOptions): Promise<BenchResult> {
+  const { case: name, unit, higherIsBetter, ours, peers, floor, targets } = options;
+  const describe = (value: number): string => `${formatFigure(value)} ${unit}`;
+  const runs = await runInTurns(name, [ours, ...peers], options, describe);
+  const result = resultOf(name, unit, higherIsBetter, runs, (value) => value, floor);
+  return { ...result, targets: targets?.(result.ours, result.peers) ?? [] };
+}
+
+/** Runs `work` in a temporary directory. Afterwards `stop` is called, and the directory is removed. */
+export function withDirectory<T>(
+  stop: () => Promise<unknown>,
+  work: (directory: string) => Promise<T>,
+): Promise<T> {
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-'));
+  const cleanUp = async (): Promise<void> => {
+    await stop();
+    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
+  };
+  return withCleanUp(cleanUp, () => work(directory));
 }
 
 /**

@@ -1,71 +1,37 @@
-/**
- * Runs one process per host on loopback. Each gets its node's options as JSON in its first argument,
- * sends a message when it is ready, and answers each order with one message.
- */
-import { type ChildProcess, fork, type Serializable } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+/** Runs one process per host on loopback. Each gets its node's options as its plan. */
 import { join } from 'node:path';
 import type { StartNodeOptions } from '../src/api.ts';
 import { createAuthority, issueNodeIdentity } from '../src/identity/authority.ts';
 import { saveNodeIdentity } from '../src/identity/files.ts';
 import { freePorts } from '../src/lab/free-ports.ts';
-import { assert } from '../src/util/assert.ts';
+import { Child, type Functions } from './child.ts';
+import { withDirectory } from './harness.ts';
 
-export class NodeProcesses<Order extends Serializable, Answer> {
-  readonly directory: string = mkdtempSync(join(tmpdir(), 'dwcp-bench-'));
-  readonly #hosts = new Map<string, { child: ChildProcess; exited: Promise<unknown> }>();
-
-  /** From `host-0` on. */
-  get names(): readonly string[] {
-    return [...this.#hosts.keys()];
-  }
-
-  async start(program: URL, count: number, args: readonly string[] = []): Promise<void> {
+/** Runs `work` on hosts that are named from `host-0` on. `extra` is added to each plan. */
+export function withHosts<Served extends Functions, T>(
+  program: URL,
+  count: number,
+  extra: object,
+  work: (hosts: readonly Child<Served>[], directory: string) => Promise<T>,
+): Promise<T> {
+  const hosts: Child<Served>[] = [];
+  const stop = () => Promise.all(hosts.map((host) => host.kill()));
+  return withDirectory(stop, async (directory) => {
     const authority = await createAuthority();
-    const all = (await freePorts(count)).map((port, at) => ({
-      id: `host-${at}`,
-      host: '127.0.0.1',
-      port,
-    }));
-    const identities = await Promise.all(all.map(({ id }) => issueNodeIdentity(authority, id)));
-    for (const [at, { id, ...listen }] of all.entries()) {
-      const identity = identities[at];
-      assert(identity !== undefined, 'each host has a certificate');
+    const ports = await freePorts(count);
+    const all = ports.map((port, at) => ({ id: `host-${at}`, host: '127.0.0.1', port }));
+    for (const { id, ...listen } of all) {
       const options: StartNodeOptions = {
         id,
         listen,
         peers: all.filter((peer) => peer.id !== id),
-        identity: saveNodeIdentity(join(this.directory, id), identity),
-        dataDir: join(this.directory, id, 'data'),
+        identity: saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id)),
+        dataDir: join(directory, id, 'data'),
         group: { voters: all.map((peer) => peer.id), electionMs: 2_000 },
         linkMode: 'datacenter',
       };
-      const child = fork(program, [JSON.stringify(options), ...args], {
-        stdio: ['ignore', 2, 2, 'ipc'],
-        execArgv: [],
-      });
-      this.#hosts.set(id, { child, exited: once(child, 'exit') });
+      hosts.push(new Child(program, { ...options, ...extra }));
     }
-    await Promise.all(all.map(({ id }) => this.ask(id, null)));
-  }
-
-  /** Without an order, waits for the host's next message. */
-  async ask(name: string, order: Order | null): Promise<Answer> {
-    const host = this.#hosts.get(name);
-    assert(host !== undefined, `${name} was started`);
-    if (order !== null) host.child.send(order);
-    const answer = await Promise.race([once(host.child, 'message'), host.exited.then(() => null)]);
-    assert(answer !== null, `${name} ended before it answered`);
-    return answer[0] as Answer;
-  }
-
-  async stop(): Promise<void> {
-    for (const { child, exited } of this.#hosts.values()) {
-      child.kill('SIGKILL');
-      await exited;
-    }
-    rmSync(this.directory, { recursive: true, force: true });
-  }
+    return work(hosts, directory);
+  });
 }

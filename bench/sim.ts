@@ -3,10 +3,11 @@
  * timeouts of 150-300 ms, in one thread, as campaigns run it. An event is a handled message, timer
  * expiry or disk completion. The trace hash covers every event, with or without the checkers.
  */
+import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { SIMULATION_THREAD_LIMITS } from '../sim/campaign/thread-limits.ts';
 import type { Bench, BenchResult, BenchRunOptions } from './document.ts';
-import { benchDocument, formatFigure, sideResult } from './harness.ts';
+import { benchDocument, formatFigure, resultOf, runInTurns } from './harness.ts';
 import type { SimRunFigures, SimRunOptions } from './sim-run.ts';
 
 interface Load {
@@ -49,42 +50,31 @@ async function measure(
 ): Promise<readonly BenchResult[]> {
   const simulatedSeconds = load.simulatedSeconds * (quick ? QUICK_SHARE : 1);
   const { proposalsPerSecond } = load;
-  const figures = { on: [] as SimRunFigures[], off: [] as SimRunFigures[] };
-  for (let run = -1; run < (quick ? 1 : REPETITIONS); run += 1) {
-    for (const checkers of ['on', 'off'] as const) {
-      const one = await runOn(thread, {
+  const contenders = [true, false].map((checkers) => ({
+    name: `checkers ${checkers ? 'on' : 'off'}`,
+    run: async (): Promise<SimRunFigures> => {
+      thread.postMessage({
         proposalsPerSecond,
         simulatedSeconds,
-        checkers: checkers === 'on',
-      });
-      onProgress(
-        `${load.name}, checkers ${checkers}, ${run < 0 ? 'warm-up' : `run ${run + 1}`}: ` +
-          `${formatFigure(one.eventsPerSecond)} events/s, ${formatFigure(one.simulatedOverReal)} x`,
-      );
-      if (run >= 0) figures[checkers].push(one);
-    }
-  }
-  return (['on', 'off'] as const).flatMap((checkers) =>
-    resultsOf(`raft 5 replicas, ${load.name}, checkers ${checkers}`, figures[checkers]),
-  );
-}
-
-function resultsOf(name: string, figures: readonly SimRunFigures[]): BenchResult[] {
-  const overReal = figures.map(({ simulatedOverReal }) => simulatedOverReal);
-  const rates = figures.map(({ eventsPerSecond }) => eventsPerSecond);
-  return [
-    sideResult(`${name}, simulated over real time`, 'x', true, overReal),
-    sideResult(`${name}, events`, 'events/s', true, rates),
-  ];
-}
-
-function runOn(thread: Worker, options: SimRunOptions): Promise<SimRunFigures> {
-  return new Promise((resolve, reject) => {
-    thread.once('error', reject);
-    thread.once('message', (figures: SimRunFigures) => {
-      thread.off('error', reject);
-      resolve(figures);
-    });
-    thread.postMessage(options);
+        checkers,
+      } satisfies SimRunOptions);
+      return (await once(thread, 'message'))[0];
+    },
+  }));
+  const turns = { repetitions: quick ? 1 : REPETITIONS, warmups: 1, onProgress };
+  const describe = (run: SimRunFigures): string =>
+    `${formatFigure(run.eventsPerSecond)} events/s, ${formatFigure(run.simulatedOverReal)} x`;
+  return (await runInTurns(load.name, contenders, turns, describe)).flatMap((runs) => {
+    const name = `raft 5 replicas, ${load.name}, ${runs.name}`;
+    return [
+      resultOf(
+        `${name}, simulated over real time`,
+        'x',
+        true,
+        [runs],
+        (run) => run.simulatedOverReal,
+      ),
+      resultOf(`${name}, events`, 'events/s', true, [runs], (run) => run.eventsPerSecond),
+    ];
   });
 }

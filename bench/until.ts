@@ -26,3 +26,8 @@ export async function until<T>(
     await delay(everyMs);
   }
 }
+
+/** CLOCK_MONOTONIC, which all processes of a machine share. */
+export function monotonicMs(): number {
+  return Number(process.hrtime.bigint()) / 1e6;
+}

@@ -3,13 +3,15 @@
  * living member proposes at once. The time ends at the first moment at which any of them knows its command to
  * be applied. A planned transfer is timed by the leader that gives its place away, until the successor leads.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult } from '../document.ts';
 import { formatFigure, sideResult } from '../harness.ts';
 import { atMost, median } from '../statistics.ts';
-import type { RaftGroup } from './raft-group.ts';
-import type { Scale } from './runs.ts';
+import { monotonicMs } from '../until.ts';
+import type { Group } from './group.ts';
+import type { Scale } from './testbed.ts';
 
 /** An election begins between half of it and this. */
 const ELECTION_MS_MAX = 300;
@@ -18,22 +20,19 @@ const VALUE_BYTES = 1024;
 const QUIET_MS = 300;
 
 export async function measureElections(
-  group: RaftGroup,
+  group: Group,
   scale: Scale,
 ): Promise<readonly BenchResult[]> {
   return [await measureKills(group, scale), await measureTransfers(group, scale)];
 }
 
-async function measureKills(
-  group: RaftGroup,
-  { elections, onProgress }: Scale,
-): Promise<BenchResult> {
+async function measureKills(group: Group, { elections, onProgress }: Scale): Promise<BenchResult> {
   const name = `members=${group.ids.length}: leader killed until the next one's first commit`;
   const took: number[] = [];
   while (took.length < elections) {
     const leader = await group.leader();
     await delay(QUIET_MS);
-    const killedMs = Number(process.hrtime.bigint()) / 1e6;
+    const killedMs = monotonicMs();
     const gone = group.kill(leader);
     const committedMs = await group.probe(VALUE_BYTES);
     await gone;
@@ -48,7 +47,7 @@ async function measureKills(
 }
 
 async function measureTransfers(
-  group: RaftGroup,
+  group: Group,
   { elections, onProgress }: Scale,
 ): Promise<BenchResult> {
   const name = `members=${group.ids.length}: planned transfer`;
@@ -58,7 +57,7 @@ async function measureTransfers(
     await delay(QUIET_MS);
     const others = group.ids.filter((id) => id !== leader);
     const next = others[took.length % others.length] ?? leader;
-    const tookMs = await group.transfer(leader, next);
+    const tookMs = await group.member(leader).call('transfer', next);
     assert((await group.leader()) === next, `${next} leads`);
     took.push(tookMs);
     onProgress(`${name}: ${formatFigure(tookMs)} ms`);

@@ -2,19 +2,17 @@
  * Raft's elections, reads and commits. The members are processes on one machine and one disk, with
  * TLS between them. A cluster of three runs in turns with etcd on the same disk.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { withCleanUp } from '../../src/lab/interruption.ts';
+import { Child } from '../child.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
-import { benchDocument } from '../harness.ts';
+import { benchDocument, withDirectory } from '../harness.ts';
 import { EtcdGroup } from '../peers/etcd.ts';
 import { measureCommits } from './commits.ts';
 import { measureElections } from './elections.ts';
-import { LoadClient } from './kv/load-client.ts';
-import { RaftGroup } from './raft-group.ts';
+import { Group } from './group.ts';
+import type { LoadClient } from './kv/load-end.ts';
 import { measureReads } from './reads.ts';
-import type { Scale } from './runs.ts';
+import type { Scale } from './testbed.ts';
 
 const KIB = 2 ** 10;
 /** etcd's cluster has as many. */
@@ -53,23 +51,17 @@ async function measureClusters({ quick, onProgress }: BenchRunOptions): Promise<
 }
 
 function measure(count: number, scale: Scale): Promise<readonly BenchResult[]> {
-  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-raft-'));
-  const stops: (() => void)[] = [];
-  const cleanUp = (): void => {
-    for (const stop of stops) stop();
-    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
-  };
-  return withCleanUp(cleanUp, async () => {
-    const group = await RaftGroup.start(join(directory, 'dwcp'), count);
-    stops.push(() => group.stop());
+  const group = new Group();
+  const etcd = count === COMPARED_MEMBERS ? new EtcdGroup() : null;
+  const client = new Child<LoadClient>(new URL('./kv/load-end.js', import.meta.url));
+  const stop = () => Promise.all([group.stop(), etcd?.stop(), client.kill()]);
+  return withDirectory(stop, async (directory) => {
+    await group.start('raft', join(directory, 'dwcp'), count);
     // Elections come first, while a killed member has only a short log to read again.
     const elections = await measureElections(group, scale);
-    const etcd = count === COMPARED_MEMBERS ? await EtcdGroup.start(join(directory, 'etcd')) : null;
-    stops.push(() => etcd?.stop());
-    const client = new LoadClient();
-    stops.push(() => client.close());
+    await etcd?.start(join(directory, 'etcd'));
     // Reads come before the commits, whose history could slow etcd's reads down.
-    const reads = etcd === null ? [] : await measureReads({ group, etcd, client }, scale);
+    const reads = await measureReads({ group, etcd, client }, scale);
     const commits = await measureCommits({ group, etcd, client }, directory, scale);
     return [...elections, ...reads, ...commits];
   });

@@ -2,15 +2,24 @@
  * The calls of a program that embeds dwcp, between two processes on loopback, beside grpc-js. Both
  * are encrypted, carry the same content, and compare every byte that arrives.
  */
+
 import { assert } from '../../src/util/assert.ts';
 import { formatBytes } from '../../src/util/units.ts';
+import type { Child } from '../child.ts';
 import { tripsUs } from '../consensus/floor.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
-import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
+import {
+  benchDocument,
+  formatFigure,
+  measureCase,
+  resultOf,
+  runInTurns,
+  sideResult,
+} from '../harness.ts';
 import { memcpyFloor } from '../link/transport.ts';
-import { NodeProcesses } from '../node-processes.ts';
+import { withHosts } from '../node-processes.ts';
 import { atMost, median, pairwise, quantile } from '../statistics.ts';
-import type { HostAnswer, HostOrder } from './host.ts';
+import type { Host } from './host.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
@@ -37,6 +46,9 @@ const QUICK: typeof FULL = {
 const LONG_STREAM_FACTOR = 8;
 const GROWTH_MIB_MAX = 32;
 
+/** The calling and the serving process. */
+type Pair = readonly [Child<Host>, Child<Host>];
+
 type Testbed = typeof FULL & {
   readonly ours: Pair;
   readonly grpc: Pair;
@@ -47,73 +59,68 @@ export const embeddingBench: Bench = {
   name: 'embedding',
   describe: "an ask to another host's actor, and a stream to that host, against grpc-js",
   async run({ quick, onProgress }) {
-    const [ours, grpc] = [new Pair(), new Pair()];
-    const testbed = { ...(quick ? QUICK : FULL), ours, grpc, onProgress };
-    try {
-      await ours.start(HOST_PROGRAM, 2);
-      await grpc.start(HOST_PROGRAM, 2, ['grpc']);
-      const results: BenchResult[] = [];
-      for (const bytes of testbed.payloadsBytes) results.push(await measureAsks(testbed, bytes));
-      for (const bytes of testbed.writesBytes) results.push(await measureStream(testbed, bytes));
-      return benchDocument('embedding', [...results, ...(await measureMemory(testbed))]);
-    } finally {
-      await Promise.all([ours.stop(), grpc.stop()]);
-    }
+    const results = await withPair(false, (ours) =>
+      withPair(true, (grpc) => measureAll({ ...(quick ? QUICK : FULL), ours, grpc, onProgress })),
+    );
+    return benchDocument('embedding', results);
   },
 };
 
-/** A calling and a serving process. */
-class Pair extends NodeProcesses<HostOrder, HostAnswer> {
-  /**
-   * Resolves with the rate in bytes per second. Both heaps are collected first, as that of a
-   * long-running program has been: Node 20 then collects again for about every 32 MiB of buffers.
-   */
-  async send(sizeBytes: number, writeBytes: number): Promise<number> {
-    await this.#askBoth({ type: 'collectGarbage' });
-    const { timesMs } = await this.ask('host-0', { type: 'send', sizeBytes, writeBytes });
-    const { checkedBytes } = await this.ask('host-1', { type: 'report' });
-    assert(checkedBytes === sizeBytes, `${checkedBytes} of ${sizeBytes} bytes arrived`);
-    return (1000 * sizeBytes) / median(timesMs);
-  }
+function withPair<T>(isGrpc: boolean, work: (pair: Pair) => Promise<T>): Promise<T> {
+  return withHosts<Host, T>(HOST_PROGRAM, 2, { isGrpc }, async (hosts) => {
+    // The first answer shows that a host listens.
+    await peaksMib(hosts as Pair);
+    return work(hosts as Pair);
+  });
+}
 
-  /** The peak resident memory of the sender and of the receiver. */
-  async peaksMib(): Promise<readonly number[]> {
-    return (await this.#askBoth({ type: 'report' })).map(({ peakBytes }) => peakBytes / MIB);
-  }
+async function measureAll(testbed: Testbed): Promise<readonly BenchResult[]> {
+  const results: BenchResult[] = [];
+  for (const bytes of testbed.payloadsBytes) results.push(await measureAsks(testbed, bytes));
+  for (const bytes of testbed.writesBytes) results.push(await measureStream(testbed, bytes));
+  return [...results, ...(await measureMemory(testbed))];
+}
 
-  #askBoth(order: HostOrder): Promise<readonly HostAnswer[]> {
-    return Promise.all(this.names.map((name) => this.ask(name, order)));
-  }
+/**
+ * Resolves with the rate in bytes per second. Both heaps are collected first, as that of a
+ * long-running program has been: Node 20 then collects again for about every 32 MiB of buffers.
+ */
+async function send([from, to]: Pair, sizeBytes: number, writeBytes: number): Promise<number> {
+  await Promise.all([from.call('collectGarbage'), to.call('collectGarbage')]);
+  const tookMs = await from.call('send', sizeBytes, writeBytes);
+  const checkedBytes = await to.call('checkedBytes');
+  assert(checkedBytes === sizeBytes, `${checkedBytes} of ${sizeBytes} bytes arrived`);
+  return (1000 * sizeBytes) / tookMs;
+}
+
+function peaksMib(pair: Pair): Promise<readonly number[]> {
+  return Promise.all(pair.map((host) => host.call('peakMib')));
 }
 
 /** One call at a time. */
 async function measureAsks(testbed: Testbed, payloadBytes: number): Promise<BenchResult> {
-  const { ours, grpc, asks, repetitions, warmups, onProgress } = testbed;
-  const contender = (name: string, pair: Pair, p99sUs: number[]): Contender => ({
+  const contender = (name: string, [from]: Pair) => ({
     name,
-    run: async () => {
-      const { timesMs } = await pair.ask('host-0', { type: 'ask', count: asks, payloadBytes });
-      p99sUs.push(1000 * quantile(timesMs, 0.99));
-      return 1000 * median(timesMs);
-    },
+    run: () => from.call('ask', testbed.asks, payloadBytes),
   });
-  const [ourP99s, theirP99s]: [number[], number[]] = [[], []];
+  const medianUs = (timesMs: number[]): number => 1000 * median(timesMs);
+  const tailUs = (timesMs: number[]): number => 1000 * quantile(timesMs, 0.99);
   const fastestUs = Math.min(...(await tripsUs(payloadBytes)));
-  const result = await measureCase({
-    case: `ask, ${payloadBytes} bytes each way: median round trip`,
-    unit: 'us',
-    higherIsBetter: false,
-    ours: contender('dwcp', ours, ourP99s),
-    peers: [contender(GRPC, grpc, theirP99s)],
-    floor: { name: 'the fastest round trip of plain TCP', value: fastestUs },
-    repetitions,
-    warmups,
-    targets: (_ours, [peer]) => [atMost('ratio to grpc-js', 1, peer?.ratio.median ?? 0)],
-    onProgress,
-  });
-  const tails = ourP99s.slice(warmups);
-  const peer = pairwise(GRPC, tails, theirP99s.slice(warmups));
-  return { ...result, details: [sideResult('99th percentile', 'us', false, tails, [peer])] };
+  const floor = { name: 'the fastest round trip of plain TCP', value: fastestUs };
+  const name = `ask, ${payloadBytes} bytes each way: median round trip`;
+  const contenders = [contender('dwcp', testbed.ours), contender(GRPC, testbed.grpc)];
+  const runs = await runInTurns(
+    name,
+    contenders,
+    testbed,
+    (run) => `${formatFigure(medianUs(run))} us`,
+  );
+  const result = resultOf(name, 'us', false, runs, medianUs, floor);
+  return {
+    ...result,
+    targets: [atMost('ratio to grpc-js', 1, result.peers[0]?.ratio.median ?? 0)],
+    details: [resultOf('99th percentile', 'us', false, runs, tailUs)],
+  };
 }
 
 function measureStream(testbed: Testbed, writeBytes: number): Promise<BenchResult> {
@@ -122,8 +129,8 @@ function measureStream(testbed: Testbed, writeBytes: number): Promise<BenchResul
     case: `one stream of ${formatBytes(streamBytes)}, writes of ${formatBytes(writeBytes)}`,
     unit: 'bytes/s',
     higherIsBetter: true,
-    ours: { name: 'dwcp', run: () => ours.send(streamBytes, writeBytes) },
-    peers: [{ name: GRPC, run: () => grpc.send(streamBytes, writeBytes) }],
+    ours: { name: 'dwcp', run: () => send(ours, streamBytes, writeBytes) },
+    peers: [{ name: GRPC, run: () => send(grpc, streamBytes, writeBytes) }],
     floor: memcpyFloor(streamBytes / 4),
     repetitions,
     warmups,
@@ -132,10 +139,10 @@ function measureStream(testbed: Testbed, writeBytes: number): Promise<BenchResul
 }
 
 async function measureMemory({ ours, grpc, streamBytes }: Testbed): Promise<BenchResult[]> {
-  const [before, theirs] = [await ours.peaksMib(), await grpc.peaksMib()];
+  const [before, theirs] = [await peaksMib(ours), await peaksMib(grpc)];
   const longBytes = LONG_STREAM_FACTOR * streamBytes;
-  await ours.send(longBytes, MIB);
-  const after = await ours.peaksMib();
+  await send(ours, longBytes, MIB);
+  const after = await peaksMib(ours);
   return ['sender', 'receiver'].map((side, at) => {
     const peaks = before.slice(at, at + 1);
     const peer = pairwise(GRPC, peaks, theirs.slice(at, at + 1));

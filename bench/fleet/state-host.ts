@@ -1,51 +1,43 @@
-/**
- * One host process of `bench state-sync`: a complete dwcp node, controlled over the IPC channel of
- * `fork`.
- */
+/** One host process of `bench state-sync`: a complete dwcp node. */
+
 import { randomBytes } from 'node:crypto';
 import { type StartNodeOptions, startNode } from '../../src/index.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import { assert } from '../../src/util/assert.ts';
+import { childPlan, serve } from '../child.ts';
 import { SELDOM, until } from '../until.ts';
 
-export type StateOrder =
-  | {
-      readonly type: 'publish';
-      readonly content: 'random' | 'text';
-      readonly sizeBytes: number;
-      readonly to: readonly string[];
-    }
-  /** Reads the state back and removes it, so that the next run finds nothing. */
-  | { readonly type: 'take'; readonly origin: string };
-
-export interface StateAnswer {
-  /** SHA-256 of the whole state. */
-  readonly digest: string;
-  readonly seconds?: number;
-  readonly storedBytes?: number;
-}
+export type StateHost = typeof functions;
 
 const NAME = 'bench';
-const node = await startNode(JSON.parse(process.argv[2] ?? '') as StartNodeOptions);
+const node = await startNode(childPlan<StartNodeOptions>());
 
-async function executeOrder(order: StateOrder): Promise<StateAnswer> {
-  if (order.type === 'take') {
-    const state = { origin: order.origin, name: NAME };
-    const bytes = await node.state.read(state);
-    await node.state.remove(state);
-    return { digest: bytes === null ? 'absent' : sha256Hex(bytes) };
-  }
-  const { content, sizeBytes, to } = order;
-  const bytes = content === 'random' ? randomBytes(sizeBytes) : table(sizeBytes);
-  const startedMs = performance.now();
-  const { hosts, storedBytes } = await node.state.publish(NAME, bytes, { to });
-  const seconds = (performance.now() - startedMs) / 1000;
-  assert(
-    hosts.every(({ fetchedBytes }) => fetchedBytes === storedBytes),
-    'every byte travelled',
-  );
-  return { digest: sha256Hex(bytes), seconds, storedBytes };
-}
+const functions = {
+  linked: () =>
+    until(() => node.peers().every(({ connected }) => connected), 'all links stand', SELDOM),
+
+  /** Sends new data to all other hosts. */
+  async publish(content: 'random' | 'text', sizeBytes: number) {
+    const bytes = content === 'random' ? randomBytes(sizeBytes) : table(sizeBytes);
+    const to = node.peers().map(({ id }) => id);
+    const startedMs = performance.now();
+    const { hosts, storedBytes } = await node.state.publish(NAME, bytes, { to });
+    const seconds = (performance.now() - startedMs) / 1000;
+    assert(
+      hosts.every(({ fetchedBytes }) => fetchedBytes === storedBytes),
+      'every byte travelled',
+    );
+    return { digest: sha256Hex(bytes), seconds, storedBytes };
+  },
+
+  /** Resolves with the state's digest, and removes it, so that the next run finds nothing. */
+  async take(origin: string) {
+    const bytes = await node.state.read({ origin, name: NAME });
+    await node.state.remove({ origin, name: NAME });
+    return bytes && sha256Hex(bytes);
+  },
+};
+serve(functions);
 
 /** Lines of JSON, as a table of VMs would be. */
 function table(sizeBytes: number): Uint8Array {
@@ -59,12 +51,3 @@ function table(sizeBytes: number): Uint8Array {
   }
   return bytes;
 }
-
-process.once('disconnect', () => process.exit());
-process.on('message', async (order: StateOrder) => process.send?.(await executeOrder(order)));
-await until(
-  async () => node.peers().every(({ connected }) => connected),
-  'all links stand',
-  SELDOM,
-);
-process.send?.({ digest: '' } satisfies StateAnswer);

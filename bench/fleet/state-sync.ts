@@ -8,14 +8,18 @@ import { rm, writeFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { sha256Hex } from '../../src/system/sha256.ts';
+import { assert } from '../../src/util/assert.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import type { Child } from '../child.ts';
 import type { Bench, BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { runOurs } from '../link/transport-runs.ts';
+import { withHosts } from '../node-processes.ts';
 import { resolveSettings } from '../settings.ts';
 import { parseCounts } from './counts.ts';
-import { StateGroup } from './state-group.ts';
+import type { StateHost } from './state-host.ts';
 
+const HOST = new URL('./state-host.js', import.meta.url);
 const FULL = { megabytes: '1,10,100', hosts: '3,7', repetitions: '5' };
 const QUICK = { megabytes: '2', hosts: '2', repetitions: '1' };
 
@@ -40,20 +44,18 @@ export const stateSyncBench: Bench = {
         (megabytes): Case => ({ content: 'random', megabytes, hosts, repetitions }),
       );
       cases.push({ content: 'text', megabytes: Math.max(...sizes), hosts, repetitions });
-      const group = new StateGroup();
-      try {
-        await group.start(hosts);
-        for (const each of cases) results.push(...(await measure(group, each, options)));
-      } finally {
-        await group.stop();
-      }
+      await withHosts<StateHost, void>(HOST, 1 + hosts, {}, async (group, directory) => {
+        await Promise.all(group.map((host) => host.call('linked')));
+        for (const each of cases) results.push(...(await measure(group, directory, each, options)));
+      });
     }
     return benchDocument('state-sync', results);
   },
 };
 
 async function measure(
-  group: StateGroup,
+  group: readonly Child<StateHost>[],
+  directory: string,
   { content, megabytes, hosts, repetitions }: Case,
   { quick, onProgress }: BenchRunOptions,
 ): Promise<readonly BenchResult[]> {
@@ -63,10 +65,12 @@ async function measure(
   const shape = { streams: 2, chunkBytes: 2 ** 20, regionBytes, passes: 1 };
   const shares: number[] = [];
   const publish = async (): Promise<number> => {
-    const { seconds = Number.NaN, storedBytes = Number.NaN } = await group.publish(
-      content,
-      sizeBytes,
-    );
+    const [origin] = group;
+    assert(origin !== undefined, 'a group has hosts');
+    const { seconds, storedBytes, digest } = await origin.call('publish', content, sizeBytes);
+    for (const host of group) {
+      assert((await host.call('take', 'host-0')) === digest, 'each host holds what was published');
+    }
     shares.push(storedBytes / sizeBytes);
     return sizeBytes / seconds;
   };
@@ -78,11 +82,11 @@ async function measure(
     peers: [
       {
         name: `one sealed copy over the transport, memory to memory, / ${hosts}`,
-        run: async () => (await runOurs(shape, { keyBits: 128 })).bytesPerSec / hosts,
+        run: async () => (await runOurs({ ...shape, isEncrypted: true })).bytesPerSec / hosts,
       },
       {
         name: `SHA-256, write and fsync of one copy, no network, / ${hosts + 1}`,
-        run: async () => (await storingRate(group.directory, sizeBytes)) / (hosts + 1),
+        run: async () => (await storingRate(directory, sizeBytes)) / (hosts + 1),
       },
     ],
     // Text is hashed after LZ4 has shrunk it.

@@ -12,7 +12,14 @@ import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-govern
 import { assert } from '../../src/util/assert.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { EFFECTIVE_WITHIN_MS, ModePair, type SwitchSample, WITHIN_MS } from './mode-switch-pair.ts';
+import {
+  awaitChange,
+  EFFECTIVE_WITHIN_MS,
+  forceMode,
+  type SwitchSample,
+  WITHIN_MS,
+  withModePair,
+} from './mode-switch-pair.ts';
 
 const MIB = 2 ** 20;
 const RULES = { ...DEFAULT_MODE_THRESHOLDS, ...DEFAULT_MODE_CHANGE_LIMITS };
@@ -61,15 +68,19 @@ async function forced(
   switches: number,
   { onProgress }: BenchRunOptions,
 ): Promise<BenchResult[]> {
-  const pair = await ModePair.start({ ...networkPath, streams, mode: 'datacenter', rules: RULES });
   const samples: SwitchSample[] = [];
-  await pair.verifyAfter(async () => {
-    for (let index = 0; index < switches; index += 1) {
-      const sample = await pair.force(index % 2 === 0 ? 'internet' : 'datacenter');
-      samples.push(sample);
-      onProgress(`${networkPath.name} streams=${streams} ${sample.to}: ${JSON.stringify(sample)}`);
-    }
-  });
+  await withModePair(
+    { ...networkPath, streams, mode: 'datacenter', rules: RULES },
+    async (pair) => {
+      for (let index = 0; index < switches; index += 1) {
+        const sample = await forceMode(pair, index % 2 === 0 ? 'internet' : 'datacenter');
+        samples.push(sample);
+        onProgress(
+          `${networkPath.name} streams=${streams} ${sample.to}: ${JSON.stringify(sample)}`,
+        );
+      }
+    },
+  );
   const label = `${networkPath.name} streams=${streams}`;
   const late = samples.filter(({ effectiveMs }) => effectiveMs === null).length;
   const withinSec = EFFECTIVE_WITHIN_MS / 1000;
@@ -92,18 +103,20 @@ async function detected(
 ): Promise<BenchResult> {
   const samples: number[] = [];
   for (let index = 0; index < 3; index += 1) {
-    const pair = await ModePair.start({ ...networkPath, streams: 8, mode: 'auto', rules: RULES });
-    await pair.verifyAfter(async () => {
-      const change = await pair.changed();
-      if (change === null) {
-        samples.push(WITHIN_MS);
-        onProgress(`${networkPath.name}: no change was decided within ${WITHIN_MS / 1000} s`);
-        return;
-      }
-      assert(change.to === 'internet' || change.to === 'hybrid', `the wan is no ${change.to}`);
-      samples.push(change.detectedMs ?? 0);
-      onProgress(`${networkPath.name} detected ${change.to}: ${change.reason}`);
-    });
+    await withModePair(
+      { ...networkPath, streams: 8, mode: 'auto', rules: RULES },
+      async ({ a }) => {
+        const change = await awaitChange(a, ({ outcome }) => outcome === 'agreed', WITHIN_MS);
+        if (change === null) {
+          samples.push(WITHIN_MS);
+          onProgress(`${networkPath.name}: no change was decided within ${WITHIN_MS / 1000} s`);
+          return;
+        }
+        assert(change.to === 'internet' || change.to === 'hybrid', `the wan is no ${change.to}`);
+        samples.push(change.detectedMs ?? 0);
+        onProgress(`${networkPath.name} detected ${change.to}: ${change.reason}`);
+      },
+    );
   }
   return sideResult(`${networkPath.name}: detection, of samples that agree`, 'ms', false, samples);
 }

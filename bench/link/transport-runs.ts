@@ -1,24 +1,20 @@
 /** Runs dwcp or a competitor once, as two processes, and collects their final reports. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+
+import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import type { Wan } from '../../src/lab/wan/wan.ts';
-import type { CongestionControl } from '../../src/ports/transport.ts';
+import { promisify } from 'node:util';
+import { freePort } from '../../src/lab/free-ports.ts';
+import type { BulkRdmaCounters } from '../../src/ports/rdma.ts';
 import { assert } from '../../src/util/assert.ts';
 import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { Child } from '../child.ts';
+import { formatFigure } from '../harness.ts';
 import { CONGESTION_CONTROL } from './congestion-control.ts';
-import type { EndPlan, EndReport } from './transport-end.ts';
+import type { End, Shape } from './transport-end.ts';
 
-const END = fileURLToPath(new URL('./transport-end.js', import.meta.url));
-
-export interface Shape {
-  readonly streams: number;
-  readonly chunkBytes: number;
-  readonly regionBytes: number;
-  readonly passes: number;
-}
+const END = new URL('./transport-end.js', import.meta.url);
 
 /** The result of one run, of dwcp or of a competitor. */
 export interface Run {
@@ -26,74 +22,51 @@ export interface Run {
   readonly cpuSecondsPerGb: number;
 }
 
-/** The network path of a run. Defaults: loopback, datacenter congestion control, no encryption. */
-export interface Path {
-  readonly keyBits?: EndPlan['keyBits'];
-  readonly congestionControl?: CongestionControl;
-  readonly wan?: Wan;
+export function describeRun({ bytesPerSec }: Pick<Run, 'bytesPerSec'>): string {
+  return `${formatFigure(bytesPerSec)} bytes/s`;
 }
 
-export async function runOurs(
-  shape: Shape,
-  { keyBits = 0, congestionControl = CONGESTION_CONTROL, wan }: Path = {},
-): Promise<Run & { readonly grownBytes: number }> {
-  const plan = { ...shape, congestionControl, keyBits };
-  const host = wan?.addresses.b ?? '127.0.0.1';
-  const receiver = startEnd(
-    { ...plan, role: 'receiver', address: { host, port: 0 } },
-    wan?.enter.b,
-  );
+export interface OurRun extends Run {
+  /** The peak growth of either end's resident set since the streams were attached. */
+  readonly grownBytes: number;
+  readonly source: BulkRdmaCounters;
+  readonly target: BulkRdmaCounters;
+}
+
+export async function runOurs(shape: Shape): Promise<OurRun> {
+  const receiver = new Child<End>(END, { ...shape, isSender: false });
+  const sender = new Child<End>(END, { ...shape, isSender: true });
   try {
-    const { port } = await reportOf(receiver, 'listening');
-    const sender = startEnd({ ...plan, role: 'sender', address: { host, port } }, wan?.enter.a);
-    try {
-      const sent = await reportOf(sender, 'sent');
-      receiver.send('finish');
-      const received = await reportOf(receiver, 'allReceived');
-      assert(received.bytes === shape.regionBytes * shape.passes, `${received.bytes} bytes landed`);
-      assert(received.digest === sent.digest, 'source and destination memory differ');
-      return {
-        bytesPerSec: received.bytes / sent.seconds,
-        cpuSecondsPerGb: (sent.cpuSeconds + received.cpuSeconds) / (received.bytes / 1e9),
-        grownBytes: Math.max(sent.grownBytes, received.grownBytes),
-      };
-    } finally {
-      sender.kill('SIGKILL');
-    }
+    await sender.call('connect', await receiver.call('listen'));
+    await Promise.all([sender.call('startMeters'), receiver.call('startMeters')]);
+    const seconds = await sender.call('send');
+    const [sent, received] = await Promise.all([sender.call('report'), receiver.call('report')]);
+    const bytes = received.receivedBytes;
+    assert(bytes === shape.regionBytes * shape.passes, `${bytes} bytes landed`);
+    assert(received.digest === sent.digest, 'source and destination memory differ');
+    return {
+      bytesPerSec: bytes / seconds,
+      cpuSecondsPerGb: (sent.cpuSeconds + received.cpuSeconds) / (bytes / 1e9),
+      grownBytes: Math.max(sent.grownBytes, received.grownBytes),
+      source: sent.rdma,
+      target: received.rdma,
+    };
   } finally {
-    receiver.kill('SIGKILL');
+    await Promise.all([receiver.kill(), sender.kill()]);
   }
-}
-
-function startEnd(plan: EndPlan, enter: readonly string[] = []): ChildProcess {
-  const [first = '', ...rest] = [...enter, process.execPath, END, JSON.stringify(plan)];
-  return spawn(first, rest, { stdio: ['ignore', 2, 2, 'ipc'] });
-}
-
-function reportOf<T extends EndReport['type']>(
-  child: ChildProcess,
-  type: T,
-): Promise<Extract<EndReport, { type: T }>> {
-  return new Promise((resolve, reject) => {
-    child.on('message', (message: EndReport) => {
-      if (message.type === type) resolve(message as Extract<EndReport, { type: T }>);
-    });
-    child.on('exit', (code) => reject(new Error(`an end of the transport bench died (${code})`)));
-  });
 }
 
 export async function runBaseline(shape: Shape): Promise<Run> {
   const args = [shape.streams, shape.chunkBytes, shape.regionBytes, shape.passes].map(String);
-  const child = spawn(join(checkout, 'build/peers/landing'), [...args, CONGESTION_CONTROL], {
-    stdio: ['ignore', 'pipe', 2],
-  });
-  const { bytes, seconds, cpuSeconds } = JSON.parse(await outputOf(child)) as {
-    bytes: number;
-    seconds: number;
-    cpuSeconds: number;
-  };
+  const program = join(checkout, 'build/peers/landing');
+  const { bytes, seconds, cpuSeconds } = await outputOf<LandingReport>(program, [
+    ...args,
+    CONGESTION_CONTROL,
+  ]);
   return { bytesPerSec: bytes / seconds, cpuSecondsPerGb: cpuSeconds / (bytes / 1e9) };
 }
+
+type LandingReport = Readonly<Record<'bytes' | 'seconds' | 'cpuSeconds', number>>;
 
 interface IperfReport {
   readonly end: {
@@ -107,7 +80,7 @@ interface IperfReport {
 }
 
 export async function runIperf(shape: Shape): Promise<Run> {
-  const port = String(20_000 + Math.floor(Math.random() * 10_000));
+  const port = String(await freePort());
   const server = spawn('iperf3', ['-s', '-1', '-B', '127.0.0.1', '-p', port, '--forceflush'], {
     stdio: ['ignore', 'pipe', 2],
   });
@@ -115,10 +88,8 @@ export async function runIperf(shape: Shape): Promise<Run> {
     if (server.stdout !== null) await once(server.stdout, 'data'); // its banner comes once it listens
     const bytes = String(shape.regionBytes * shape.passes);
     const flags = ['-P', String(shape.streams), '-l', '1M', '-C', CONGESTION_CONTROL, '-n', bytes];
-    const client = spawn('iperf3', ['-c', '127.0.0.1', '-p', port, ...flags, '--json'], {
-      stdio: ['ignore', 'pipe', 2],
-    });
-    const { end } = JSON.parse(await outputOf(client)) as IperfReport;
+    const client = ['-c', '127.0.0.1', '-p', port, ...flags, '--json'];
+    const { end } = await outputOf<IperfReport>('iperf3', client);
     const { host_total: host, remote_total: remote } = end.cpu_utilization_percent;
     const cpuSeconds = ((host + remote) / 100) * end.sum_sent.seconds;
     return {
@@ -130,14 +101,8 @@ export async function runIperf(shape: Shape): Promise<Run> {
   }
 }
 
-async function outputOf(child: ChildProcess): Promise<string> {
-  let text = '';
-  child.stdout?.setEncoding('utf8').on('data', (part: string) => {
-    text += part;
-  });
-  const [code] = (await once(child, 'close')) as [number | null];
-  assert(code === 0, `${child.spawnfile} ended with ${code}: ${text.slice(-500)}`);
-  return text;
+async function outputOf<Json>(program: string, args: readonly string[]): Promise<Json> {
+  return JSON.parse((await promisify(execFile)(program, args, { maxBuffer: 2 ** 26 })).stdout);
 }
 
 export function iperfVersion(): string {

@@ -10,17 +10,18 @@ import { keyword } from '../../src/util/input/schemas.ts';
 import { validateInput } from '../../src/util/input/validate.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Floor } from '../document.ts';
-import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
+import { benchDocument, type Contender, resultOf, runInTurns, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
-import { atLeast, atMost, pairwise, summarize } from '../statistics.ts';
+import { atLeast, atMost, summarize } from '../statistics.ts';
 import { CONGESTION_CONTROL } from './congestion-control.ts';
+import type { Shape } from './transport-end.ts';
 import {
+  describeRun,
   iperfVersion,
   type Run,
   runBaseline,
   runIperf,
   runOurs,
-  type Shape,
 } from './transport-runs.ts';
 
 const KIB = 2 ** 10;
@@ -133,45 +134,26 @@ async function measureCell(
   cell: Cell,
   iperf: string,
   floor: Floor,
-  options: BenchRunOptions,
+  { onProgress }: BenchRunOptions,
 ): Promise<[BenchResult, BenchResult]> {
-  const cpu: number[][] = [];
-  const contender = (name: string, run: () => Promise<Run>): Contender => {
-    const cpuSamples: number[] = [];
-    cpu.push(cpuSamples);
-    return {
-      name,
-      run: async () => {
-        const { bytesPerSec, cpuSecondsPerGb } = await run();
-        cpuSamples.push(cpuSecondsPerGb);
-        return bytesPerSec;
-      },
-    };
-  };
   const { shape } = cell;
-  const ours = contender('dwcp', () => runOurs(shape));
-  const peers = [contender('landing.cc', () => runBaseline(shape))];
+  const contenders: Contender<Run>[] = [
+    { name: 'dwcp', run: () => runOurs(shape) },
+    { name: 'landing.cc', run: () => runBaseline(shape) },
+  ];
   if (cell.iperf) {
     const name = `${iperf} -P ${shape.streams} -l 1M -C ${CONGESTION_CONTROL}`;
-    peers.push(contender(name, () => runIperf(shape)));
+    contenders.push({ name, run: () => runIperf(shape) });
   }
   const name = `tcp ${cell.name} streams=${shape.streams} chunk=${formatBytes(shape.chunkBytes)}`;
-  const goodput = await measureCase({
-    case: `${name} region=${formatBytes(shape.regionBytes)} passes=${shape.passes}`,
-    unit: 'bytes/s',
-    higherIsBetter: true,
-    ours,
-    peers,
-    floor,
-    repetitions: cell.repetitions,
-    warmups: cell.warmups,
-    targets: ({ median }) =>
-      cell.name === 'cold' ? [atLeast('bytes/s', COLD_BYTES_PER_SEC_MIN, median)] : [],
-    onProgress: options.onProgress,
-  });
-  const [mine = [], ...theirs] = cpu.map((samples) => samples.slice(cell.warmups));
-  const cpuPeers = peers.map((peer, index) => pairwise(peer.name, mine, theirs[index] ?? []));
-  return [goodput, sideResult(`${name}: CPU`, 's/GB', false, mine, cpuPeers)];
+  const what = `${name} region=${formatBytes(shape.regionBytes)} passes=${shape.passes}`;
+  const runs = await runInTurns(what, contenders, { ...cell, onProgress }, describeRun);
+  const goodput = resultOf(what, 'bytes/s', true, runs, (run) => run.bytesPerSec, floor);
+  const target = atLeast('bytes/s', COLD_BYTES_PER_SEC_MIN, goodput.ours.median);
+  return [
+    { ...goodput, targets: cell.name === 'cold' ? [target] : [] },
+    resultOf(`${name}: CPU`, 's/GB', false, runs, (run) => run.cpuSecondsPerGb),
+  ];
 }
 
 /** Scaling by stream count. The targets check that surplus streams keep most of the best rate. */

@@ -7,38 +7,25 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { freePorts } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { KvClient } from '../consensus/kv/client.ts';
-import { allKeys, operationOf } from '../consensus/kv/load.ts';
+import { allKeys, keyOf, operationOf } from '../consensus/kv/load.ts';
+import { until } from '../until.ts';
 
 const MEMBERS = 3;
-const READY_WITHIN_MS = 30_000;
-const HEARTBEAT_MS = 50;
-const ELECTION_MS = 300;
+const OFTEN = { withinMs: 30_000, everyMs: 10 };
+const TIMING = ['--heartbeat-interval', '50', '--election-timeout', '300'];
 
 export class EtcdGroup {
-  readonly name: string;
-  readonly #processes: readonly ChildProcess[];
-  readonly #clients: readonly KvClient[];
-  readonly #addresses: readonly string[];
+  readonly #etcd = findEtcd();
+  readonly name: string = `etcd ${this.#etcd.version}, ${MEMBERS} processes, ${TIMING.join(' ')}`;
+  #processes: readonly ChildProcess[] = [];
+  #clients: readonly KvClient[] = [];
 
-  private constructor(
-    name: string,
-    processes: readonly ChildProcess[],
-    addresses: readonly string[],
-  ) {
-    this.name = name;
-    this.#processes = processes;
-    this.#addresses = addresses;
-    this.#clients = addresses.map((address) => new KvClient(address));
-  }
-
-  static async start(directory: string): Promise<EtcdGroup> {
-    const { binary, version } = findEtcd();
+  async start(directory: string): Promise<void> {
     const ports = await freePorts(2 * MEMBERS);
     const members = Array.from({ length: MEMBERS }, (_, index) => ({
       name: `etcd-${index}`,
@@ -46,18 +33,12 @@ export class EtcdGroup {
       client: `127.0.0.1:${ports[2 * index + 1]}`,
     }));
     const cluster = members.map(({ name, peer }) => `${name}=${peer}`).join(',');
-    const timing = [
-      '--heartbeat-interval',
-      `${HEARTBEAT_MS}`,
-      '--election-timeout',
-      `${ELECTION_MS}`,
-    ];
     mkdirSync(directory, { recursive: true });
-    const processes = members.map(({ name, peer, client }) =>
+    this.#processes = members.map(({ name, peer, client }) =>
       spawn(
-        binary,
+        this.#etcd.binary,
         [
-          ...['--name', name, '--data-dir', join(directory, name), ...timing],
+          ...['--name', name, '--data-dir', join(directory, name), ...TIMING],
           ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
           ...['--listen-client-urls', `http://${client}`],
           ...['--advertise-client-urls', `http://${client}`],
@@ -67,61 +48,38 @@ export class EtcdGroup {
         { stdio: ['ignore', 'ignore', 2] },
       ),
     );
-    const name = `etcd ${version}, ${MEMBERS} processes, ${timing.join(' ')}`;
-    const group = new EtcdGroup(
-      name,
-      processes,
-      members.map(({ client }) => client),
-    );
-    try {
-      await group.leaderAddress();
-      return group;
-    } catch (error) {
-      group.stop();
-      throw error;
-    }
+    this.#clients = members.map(({ client }) => new KvClient(client));
+    await this.leaderAddress();
   }
 
   /** The leader's address, which gives a client the shortest path. */
-  async leaderAddress(): Promise<string> {
-    const untilMs = performance.now() + READY_WITHIN_MS;
-    while (performance.now() < untilMs) {
-      for (const [index, client] of this.#clients.entries()) {
-        const status = await client.status().catch(() => null);
-        const address = this.#addresses[index];
-        if (status !== null && status.leader === status.member && address !== undefined)
-          return address;
-      }
-      await delay(20);
-    }
-    throw new DwcpError('ERR_DWCP_TIMEOUT', 'etcd elected no leader in time');
+  leaderAddress(): Promise<string> {
+    const findLeader = async (): Promise<string | undefined> => {
+      const leads = await Promise.all(
+        this.#clients.map((each) => each.isLeader().catch(() => false)),
+      );
+      return this.#clients[leads.indexOf(true)]?.address;
+    };
+    return until(findLeader, 'a leader of etcd', OFTEN);
   }
 
   /** Waits until all members have applied the same number of Puts, and returns that number. */
-  async revision(): Promise<number> {
-    const untilMs = performance.now() + READY_WITHIN_MS;
-    for (;;) {
-      const key = allKeys()[0] ?? Buffer.alloc(1);
-      const answers = await Promise.all(
-        this.#clients.map((client) => client.read({ key, isSerializable: true })),
-      );
-      const [first, ...others] = answers.map(({ revision }) => revision);
-      if (first !== undefined && others.every((other) => other === first)) return first;
-      assert(
-        performance.now() < untilMs,
-        `members of etcd stay at ${answers.map((a) => a.revision)}`,
-      );
-      await delay(5);
-    }
+  revision(): Promise<number> {
+    const agreed = async (): Promise<number | undefined> => {
+      const answers = await Promise.all(this.#clients.map((each) => each.range(keyOf(0), true)));
+      const [first, ...others] = answers.map(({ header }) => header.revision);
+      return others.every((other) => other === first) ? first : undefined;
+    };
+    return until(agreed, 'all members of etcd have one revision', OFTEN);
   }
 
   /** Checks that every key on every member holds a value that some operation wrote. */
   async checkValues(): Promise<void> {
     for (const client of this.#clients) {
       for (const key of allKeys()) {
-        const { value } = await client.read({ key, isSerializable: true });
-        if (value === null) continue;
-        assert(operationOf(value, value.length) !== null, `${key} of etcd is not what was put`);
+        for (const { value } of (await client.range(key, true)).kvs) {
+          assert(operationOf(value, value.length) !== null, `${key} of etcd is not what was put`);
+        }
       }
     }
   }

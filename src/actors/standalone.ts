@@ -52,6 +52,7 @@ export interface StandaloneMember {
   readonly ports: ListeningPorts;
   propose(command: Uint8Array, timeoutMs: number | null): Promise<Uint8Array>;
   read(guarantee: ReadGuarantee, timeoutMs: number | null): Promise<AppliedReadIndex>;
+  transferLeadership(to: string): Promise<void>;
   status(): Promise<ReplicaStatus>;
   stop(): Promise<void>;
 }
@@ -142,6 +143,7 @@ function createStandaloneMember(
     ports,
     propose: (command, timeoutMs) => ask((done) => ({ type: 'propose', command, timeoutMs, done })),
     read: (guarantee, timeoutMs) => ask((done) => ({ type: 'read', guarantee, timeoutMs, done })),
+    transferLeadership: (to) => ask((done) => ({ type: 'transferLeadership', to, done })),
     status: () => ask((done) => ({ type: 'status', done })),
     stop: () => {
       stopped ??= close();

@@ -2,11 +2,11 @@
  * A minimal gRPC server for unary calls over plain HTTP/2. The gRPC library's server would cost
  * more per call than the commit that is being measured.
  */
+import { once } from 'node:events';
 import { createServer, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 
-export type UnaryAnswer = (error: Error | null, bytes: Uint8Array) => void;
-export type UnaryMethod = (request: Buffer, answer: UnaryAnswer) => void;
+export type UnaryMethod = (request: Buffer) => Promise<Uint8Array>;
 
 const PREFIX_BYTES = 5;
 /** Large enough that concurrent calls on one connection never wait for HTTP/2 flow control. */
@@ -16,7 +16,7 @@ const UNAVAILABLE = 14;
 const HEADERS = { ':status': 200, 'content-type': 'application/grpc' } as const;
 
 /** Listens on 127.0.0.1 and resolves with the chosen port. */
-export function serveUnary(methods: ReadonlyMap<string, UnaryMethod>): Promise<number> {
+export async function serveUnary(methods: Readonly<Record<string, UnaryMethod>>): Promise<number> {
   const server = createServer();
   server.on('session', (session) => {
     session.once('connect', () => session.setLocalWindowSize(WINDOW_BYTES));
@@ -29,22 +29,19 @@ export function serveUnary(methods: ReadonlyMap<string, UnaryMethod>): Promise<n
     stream.on('end', () => {
       const [first] = chunks;
       const body = chunks.length === 1 && first !== undefined ? first : Buffer.concat(chunks);
-      const method = methods.get(String(headers[':path']));
+      const method = methods[String(headers[':path'])];
       const isPlain = body.length >= PREFIX_BYTES && body[0] === 0;
       if (method === undefined || !isPlain) return refuse(stream, UNIMPLEMENTED, 'unknown call');
       const end = PREFIX_BYTES + body.readUInt32BE(1);
       if (body.length !== end) return refuse(stream, UNIMPLEMENTED, 'not one message');
-      method(body.subarray(PREFIX_BYTES), (error, bytes) => {
-        if (stream.destroyed) return;
-        if (error === null) reply(stream, bytes);
-        else refuse(stream, UNAVAILABLE, error.message);
-      });
+      method(body.subarray(PREFIX_BYTES)).then(
+        (bytes) => stream.destroyed || reply(stream, bytes),
+        (error: Error) => stream.destroyed || refuse(stream, UNAVAILABLE, error.message),
+      );
     });
   });
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(0, '127.0.0.1', () => resolve((server.address() as AddressInfo).port));
-  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return (server.address() as AddressInfo).port;
 }
 
 function reply(stream: ServerHttp2Stream, bytes: Uint8Array): void {

@@ -23,45 +23,25 @@ export interface LoadFigures {
 }
 
 /** Rejects at the first failed operation, because failures would distort the figures. */
-export function runLoad(
+export async function runLoad(
   { inflight, seconds, first }: LoadPlan,
-  issue: (operation: number, done: (error: Error | null) => void) => void,
+  issue: (operation: number) => Promise<unknown>,
 ): Promise<LoadFigures> {
-  return new Promise((resolve, reject) => {
-    const latenciesUs: number[] = [];
-    const startedMs = performance.now();
-    const endMs = startedMs + seconds * 1000;
-    let next = first;
-    let left = 0;
-    let isOver = false;
-    const start = (): void => {
+  const latenciesUs: number[] = [];
+  const startedMs = performance.now();
+  let next = first;
+  const client = async (): Promise<void> => {
+    do {
       const issuedMs = performance.now();
-      left += 1;
-      issue(next++, (error) => {
-        const nowMs = performance.now();
-        left -= 1;
-        if (isOver) return;
-        if (error !== null) {
-          isOver = true;
-          reject(error);
-          return;
-        }
-        latenciesUs.push((nowMs - issuedMs) * 1000);
-        if (nowMs < endMs) start();
-        else if (left === 0) {
-          isOver = true;
-          const operations = latenciesUs.length;
-          resolve({
-            operations,
-            p50Us: quantile(latenciesUs, 0.5),
-            p99Us: quantile(latenciesUs, 0.99),
-            perSecond: (operations * 1000) / (nowMs - startedMs),
-          });
-        }
-      });
-    };
-    for (let at = 0; at < inflight; at += 1) start();
-  });
+      await issue(next++);
+      latenciesUs.push((performance.now() - issuedMs) * 1000);
+    } while (performance.now() < startedMs + seconds * 1000);
+  };
+  await Promise.all(Array.from({ length: inflight }, client));
+  const operations = latenciesUs.length;
+  const perSecond = (operations * 1000) / (performance.now() - startedMs);
+  const [p50Us, p99Us] = [quantile(latenciesUs, 0.5), quantile(latenciesUs, 0.99)];
+  return { operations, p50Us, p99Us, perSecond };
 }
 
 /** Few keys keep the store small, however long the load runs. */

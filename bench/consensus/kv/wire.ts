@@ -1,137 +1,64 @@
 /**
- * The subset of etcd's gRPC API that the consensus benchmarks use: Put and Range of
- * `etcdserverpb.KV`, and Status of `etcdserverpb.Maintenance`. Our own members serve the same Put
+ * The subset of etcd's gRPC API that the consensus benchmarks use. Our own members serve the same Put
  * and Range, so that one client can load both.
  */
-import protobuf from 'protobufjs/minimal.js';
+import protobuf from 'protobufjs';
 
 export const PUT = '/etcdserverpb.KV/Put';
 export const RANGE = '/etcdserverpb.KV/Range';
 export const STATUS = '/etcdserverpb.Maintenance/Status';
 
-export interface PutRequest {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
+const { root } = protobuf.parse(`
+  syntax = "proto3";
+  message Header { uint64 member_id = 2; uint32 revision = 3; }
+  message KeyValue { bytes value = 5; }
+  message PutRequest { bytes key = 1; bytes value = 2; }
+  message RangeRequest { bytes key = 1; bool serializable = 7; }
+  message RangeAnswer { Header header = 1; repeated KeyValue kvs = 2; }
+  message StatusAnswer { Header header = 1; uint64 leader = 4; }
+  message Snapshot {
+    double revision = 1; double value_bytes = 2; double operation_sum = 3;
+    repeated PutRequest pairs = 4;
+  }
+`);
+
+export interface AppliedCount {
+  /** The number of Puts, which is how etcd counts revisions. */
+  readonly revision: number;
+  readonly valueBytes: number;
+  /** The sum of the operations' numbers, which reveals a repeated or missing operation. */
+  readonly operationSum: number;
 }
 
-export interface RangeRequest {
-  readonly key: Uint8Array;
-  /** True for a read from the asked member's applied state, which may be stale. */
-  readonly isSerializable: boolean;
+export interface Codec<Message> {
+  encode(message: Message): Buffer;
+  decode(bytes: Uint8Array): Message;
 }
+
+function codecOf<Message extends object>(name: string): Codec<Message> {
+  const type = root.lookupType(name);
+  return {
+    encode: (message) => type.encode(message).finish() as Buffer,
+    decode: (bytes) => type.decode(bytes) as Message,
+  };
+}
+
+type Pair = Readonly<Record<'key' | 'value', Uint8Array>>;
+export const PutRequest = codecOf<Pair>('PutRequest');
+
+/** A serializable read comes from the asked member's applied state, which may be stale. */
+export const RangeRequest = codecOf<{ key: Uint8Array; serializable: boolean }>('RangeRequest');
 
 export interface RangeAnswer {
-  /** Null when there is no such key. */
-  readonly value: Uint8Array | null;
-  /** Grows by one with every Put. */
-  readonly revision: number;
+  /** The revision grows by one with every Put. */
+  readonly header: { readonly revision: number };
+  readonly kvs: readonly { readonly value: Uint8Array }[];
 }
+export const RangeAnswer = codecOf<RangeAnswer>('RangeAnswer');
 
-export interface StatusAnswer {
-  readonly member: string;
-  /** The leader's member id, or '0' while there is no leader. */
-  readonly leader: string;
-}
+export const StatusAnswer = codecOf<{ header: { memberId: unknown }; leader: unknown }>(
+  'StatusAnswer',
+);
 
-type Fields = (field: number, reader: protobuf.Reader) => boolean;
-
-/**
- * Calls `take` for each field. It returns true if it read the field, and false to have it skipped.
- */
-function readFields(bytes: Uint8Array, take: Fields): void {
-  const reader = protobuf.Reader.create(bytes);
-  while (reader.pos < reader.len) {
-    const tag = reader.uint32();
-    if (!take(tag >>> 3, reader)) reader.skipType(tag & 7);
-  }
-}
-
-const tagOf = (field: number, isBytes: boolean): number => field * 8 + (isBytes ? 2 : 0);
-
-export function encodePut({ key, value }: PutRequest): Buffer {
-  const writer = protobuf.Writer.create();
-  writer.uint32(tagOf(1, true)).bytes(key).uint32(tagOf(2, true)).bytes(value);
-  return writer.finish() as Buffer;
-}
-
-export function decodePut(bytes: Uint8Array): PutRequest {
-  let key: Uint8Array = new Uint8Array();
-  let value: Uint8Array = new Uint8Array();
-  readFields(bytes, (field, reader) => {
-    if (field === 1) key = reader.bytes();
-    else if (field === 2) value = reader.bytes();
-    else return false;
-    return true;
-  });
-  return { key, value };
-}
-
-export function encodeRange({ key, isSerializable }: RangeRequest): Buffer {
-  const writer = protobuf.Writer.create().uint32(tagOf(1, true)).bytes(key);
-  if (isSerializable) writer.uint32(tagOf(7, false)).bool(true);
-  return Buffer.from(writer.finish());
-}
-
-export function decodeRange(bytes: Uint8Array): RangeRequest {
-  let key: Uint8Array = new Uint8Array();
-  let isSerializable = false;
-  readFields(bytes, (field, reader) => {
-    if (field === 1) key = reader.bytes();
-    else if (field === 7) isSerializable = reader.bool();
-    else return false;
-    return true;
-  });
-  return { key, isSerializable };
-}
-
-export function encodeRangeAnswer({ value, revision }: RangeAnswer): Buffer {
-  const writer = protobuf.Writer.create();
-  writer.uint32(tagOf(1, true)).fork().uint32(tagOf(3, false)).int64(revision).ldelim();
-  if (value !== null)
-    writer.uint32(tagOf(2, true)).fork().uint32(tagOf(5, true)).bytes(value).ldelim();
-  return Buffer.from(writer.finish());
-}
-
-export function decodeRangeAnswer(bytes: Uint8Array): RangeAnswer {
-  let value: Uint8Array | null = null;
-  let revision = 0;
-  readFields(bytes, (field, reader) => {
-    if (field === 1) revision = decodeRevision(reader.bytes());
-    else if (field === 2) {
-      readFields(reader.bytes(), (inner, item) => {
-        if (inner !== 5) return false;
-        value = item.bytes();
-        return true;
-      });
-    } else return false;
-    return true;
-  });
-  return { value, revision };
-}
-
-function decodeRevision(header: Uint8Array): number {
-  let revision = 0;
-  readFields(header, (field, reader) => {
-    if (field !== 3) return false;
-    revision = Number(reader.int64());
-    return true;
-  });
-  return revision;
-}
-
-export function decodeStatus(bytes: Uint8Array): StatusAnswer {
-  let member = '';
-  let leader = '0';
-  readFields(bytes, (field, reader) => {
-    if (field === 1) {
-      readFields(reader.bytes(), (inner, item) => {
-        if (inner !== 2) return false;
-        member = item.uint64().toString();
-        return true;
-      });
-    } else if (field === 4) leader = reader.uint64().toString();
-    else return false;
-    return true;
-  });
-  return { member, leader };
-}
+/** Our members' own, and no part of etcd's API. */
+export const Snapshot = codecOf<AppliedCount & { pairs: readonly Pair[] }>('Snapshot');
