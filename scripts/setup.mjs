@@ -222,10 +222,6 @@ function setUpBenches() {
     buildPeers,
   );
   step('lab link', ['src/lab/wan/link'], 'build/lab/wan-link', buildLab);
-  const channels = 'bench/rdma/channel_bench.cc';
-  step('rdma bench', [channels, 'native/rdma'], 'build/rdma/channel-bench', () =>
-    buildVerbs(channels, 'build/rdma/channel-bench'),
-  );
 }
 
 function setUpNative() {

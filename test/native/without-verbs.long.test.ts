@@ -16,12 +16,12 @@ function compile(...args: readonly string[]): void {
 test('without the rdma-core headers the RDMA code still compiles, and its error names the packages to install', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-without-verbs-'));
   try {
-    const program = join(directory, 'bench');
+    const program = join(directory, 'verbs-check');
     const sources = readdirSync(join(checkout, 'native/rdma')).filter((name) =>
       name.endsWith('.cc'),
     );
     const paths = sources.map((name) => join('native/rdma', name));
-    compile('bench/rdma/channel_bench.cc', ...paths, '-o', program);
+    compile('test/rdma/verbs_check.cc', ...paths, '-o', program);
     compile('-fsyntax-only', 'native/engine/stream/rdma_fabric.cc');
     const { status, stderr } = spawnSync(program, { encoding: 'utf8' });
     assert.equal(status, 1);

@@ -6,7 +6,7 @@ import { NO_RDMA } from './device.ts';
 
 const timeout = 240_000;
 
-test('the queue pair benchmark writes a complete result with consistent counts', {
+test('the RDMA benchmark writes a complete result with consistent counts', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -15,10 +15,9 @@ test('the queue pair benchmark writes a complete result with consistent counts',
   assert.ok(lines.length > 0, 'a run that takes long says where it is');
   const compared = document.results.filter(({ peers }) => peers.length > 0);
   assert.ok(compared.some(({ unit }) => unit === 'bytes/s'));
-  assert.ok(compared.some(({ unit }) => unit === 'us'));
   for (const result of compared) {
     assert.ok(result.ours.median > 0, `${result.case}: nothing measured`);
-    assert.ok((result.peers[0]?.ratio.median ?? 0) > 0, `${result.case}: no ratio`);
+    for (const peer of result.peers) assert.ok(peer.ratio.median > 0, `no ratio to ${peer.name}`);
     assert.deepEqual(
       result.targets.filter(({ met }) => !met),
       [],
