@@ -19,8 +19,6 @@ Napi::Value RdmaPorts(const Napi::CallbackInfo& info) {
     port.Set("device", each.device);
     port.Set("port", each.port);
     port.Set("state", each.state);
-    port.Set("mtuBytes", each.mtu_bytes);
-    port.Set("queuePairsMax", each.queue_pairs_max);
     port.Set("addresses", addresses);
     ports.Set(i, port);
   }

@@ -60,8 +60,6 @@ void AddPorts(const VerbsLibrary& verbs, ibv_device* device, std::vector<RdmaPor
     found.device = verbs.get_device_name(device);
     found.port = number;
     found.state = StateName(port.state);
-    found.mtu_bytes = port.active_mtu == 0 ? 0 : 128u << port.active_mtu;
-    found.queue_pairs_max = static_cast<uint32_t>(attributes.max_qp);
     for (int index = 0; index < port.gid_tbl_len; index++) {
       ibv_gid gid{};
       if (verbs.query_gid(context, static_cast<uint8_t>(number), index, &gid) == 0) {

@@ -10,9 +10,7 @@ struct RdmaPort {
   std::string device;
   int port = 0;
   std::string state;                   // active, down, ...
-  uint32_t mtu_bytes = 0;              // the active MTU
   std::vector<std::string> addresses;  // IP addresses, as rdma_cm takes them
-  uint32_t queue_pairs_max = 0;
 };
 
 // Returns no ports and sets `why` if RDMA is unavailable.

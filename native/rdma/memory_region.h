@@ -21,11 +21,10 @@ class PinBudget {
   void Give(size_t bytes) { pinned_ -= bytes; }
   size_t pinned_bytes() const { return pinned_; }
   size_t limit_bytes() const { return limit_; }
-  void SetLimit(size_t bytes) { limit_ = bytes; }
 
  private:
   std::atomic<size_t> pinned_{0};
-  std::atomic<size_t> limit_{size_t{2} << 30};
+  const size_t limit_ = size_t{2} << 30;
 };
 
 class MemoryRegion {

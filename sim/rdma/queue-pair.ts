@@ -119,10 +119,6 @@ export class QueuePair {
     this.#pump();
   }
 
-  toSqd(): void {
-    this.#modify('SQD');
-  }
-
   toError(): void {
     if (this.state === 'ERROR' || this.isDestroyed) return;
     this.#modify('ERROR');

@@ -124,7 +124,6 @@ class SimBulkStream implements BulkStream, Carrier {
   readonly #unread: TcpEvent[] = [];
   #isClosed = false;
   #bytesSent = 0;
-  #bytesReceived = 0;
 
   constructor(host: SimHost, id: number, remote: string, congestionControl: CongestionControl) {
     this.#host = host;
@@ -190,18 +189,7 @@ class SimBulkStream implements BulkStream, Carrier {
   }
 
   info(): TcpInfo | null {
-    if (this.#isClosed) return null;
-    return {
-      congestionControl: this.congestionControl,
-      rttUs: 1_000,
-      rttVarUs: 0,
-      congestionWindowBytes: 64 * 1024,
-      retransmits: 0,
-      deliveryRateBytesPerSec: 0,
-      bytesSent: this.#bytesSent,
-      bytesReceived: this.#bytesReceived,
-      pacingRateBytesPerSec: 0,
-    };
+    return this.#isClosed ? null : { bytesSent: this.#bytesSent };
   }
 
   close(): void {
@@ -290,7 +278,6 @@ class SimBulkStream implements BulkStream, Carrier {
       return this.#onLinkFrame(frame, isDamaged);
     }
     if (isDamaged) return this.fail('ERR_DWCP_CORRUPT', 'a frame failed its checksum');
-    this.#bytesReceived += SMALL_FRAME_BYTES;
     if (frame.type === 'join') {
       return this.#emit({ type: 'join', message: frame.message, challenge: this.#challenge });
     }
@@ -305,7 +292,6 @@ class SimBulkStream implements BulkStream, Carrier {
   #onLinkFrame(frame: LinkFrame, isDamaged: boolean): void {
     const link = this.#link;
     if (link === null) return;
-    this.#bytesReceived += SMALL_FRAME_BYTES;
     const { encryption } = frame;
     const keys = this.#keys;
     if ((encryption === null) !== (keys === null)) {

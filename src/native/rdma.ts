@@ -5,8 +5,6 @@ export interface RdmaPort {
   readonly device: string;
   readonly port: number;
   readonly state: string;
-  readonly mtuBytes: number;
-  readonly queuePairsMax: number;
   /** The addresses of the underlying network interface, which peers connect to. */
   readonly addresses: readonly string[];
 }

@@ -116,15 +116,7 @@ export type BulkStreamEvent =
   | { readonly type: 'closed'; readonly error: DwcpError | null };
 
 export interface TcpInfo {
-  readonly congestionControl: string;
-  readonly rttUs: number;
-  readonly rttVarUs: number;
-  readonly congestionWindowBytes: number;
-  readonly retransmits: number;
-  readonly deliveryRateBytesPerSec: number;
   readonly bytesSent: number;
-  readonly bytesReceived: number;
-  readonly pacingRateBytesPerSec: number;
 }
 
 export interface BulkLinkOptions {

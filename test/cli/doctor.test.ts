@@ -51,8 +51,6 @@ const RDMA_PORT = {
   device: 'mlx5_0',
   port: 1,
   state: 'active',
-  mtuBytes: 4096,
-  queuePairsMax: 1024,
   addresses: ['10.0.0.1'],
 };
 

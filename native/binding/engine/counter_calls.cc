@@ -81,17 +81,7 @@ Napi::Value EngineWrap::StreamInfo(const Napi::CallbackInfo& info) {
   socklen_t size = sizeof tcp;
   if (getsockopt(stream->fd(), IPPROTO_TCP, TCP_INFO, &tcp, &size) < 0) return info.Env().Null();
   Napi::Object out = Napi::Object::New(info.Env());
-  out.Set("congestionControl", CongestionOf(stream->fd()));
-  Set(out, "rttUs", tcp.tcpi_rtt);
-  Set(out, "rttVarUs", tcp.tcpi_rttvar);
-  Set(out, "congestionWindowBytes", uint64_t{tcp.tcpi_snd_cwnd} * tcp.tcpi_snd_mss);
-  Set(out, "retransmits", tcp.tcpi_total_retrans);
-  Set(out, "deliveryRateBytesPerSec", tcp.tcpi_delivery_rate);
   Set(out, "bytesSent", tcp.tcpi_bytes_sent);
-  Set(out, "bytesReceived", tcp.tcpi_bytes_received);
-  // The kernel reports an unlimited pacing rate as all ones. Report it as 0.
-  Set(out, "pacingRateBytesPerSec",
-      tcp.tcpi_pacing_rate == ~uint64_t{0} ? 0 : uint64_t{tcp.tcpi_pacing_rate});
   return out;
 }
 

@@ -139,20 +139,6 @@ export class Channel {
   }
 }
 
-/**
- * The offset of the device state in `bytes`, a prefix of the stream. Null if `bytes` holds only
- * RAM.
- */
-export function devicesOffset(bytes: Uint8Array): number | null {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  for (let at = 0; at + RECORD_HEAD_BYTES <= bytes.length; ) {
-    const length = bodyBytes(view.getUint32(at + 4));
-    if (length === DEVICES_BYTES) return at;
-    at += RECORD_HEAD_BYTES + length;
-  }
-  return null;
-}
-
 function bodyBytes(type: number): number {
   if (type === RECORD.page) return PAGE_BYTES;
   return type === RECORD.devices || type === RECORD.postcopyRun ? DEVICES_BYTES : 0;

@@ -18,7 +18,6 @@ export function becomeFollower(
   else if (state.role === 'follower' && state.leader === leader) return;
   const wasLeader = state.role === 'leader';
   state.votes.clear();
-  state.isTransferCampaign = false;
   if (wasLeader) {
     state.peers.clear();
     state.uncommittedBytes = 0;

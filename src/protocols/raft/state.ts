@@ -69,8 +69,6 @@ export class ReplicaState {
   role: Role = 'follower';
   leader: ReplicaId | null = null;
   readonly votes: Map<ReplicaId, boolean> = new Map();
-  /** The leader asked for this election, so voters may vote although they just heard from it. */
-  isTransferCampaign = false;
   /** This election needs every voter's vote, because a log has a corrupt tail. See `lost-tail.ts`. */
   isUnanimousCampaign = false;
   /** The voters in {@link votes} that granted a pre-vote although their log's tail is corrupt. */
