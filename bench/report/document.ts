@@ -1,6 +1,8 @@
 /** What `dwcp bench report --json` prints, and what `--compare` and `--from` read. */
+
 import { z } from 'zod';
 import { DwcpError } from '../../src/util/errors.ts';
+import { readJson } from '../../src/util/input/json.ts';
 import type { BenchResult, MachineFacts } from '../document.ts';
 
 export interface Report {
@@ -62,7 +64,7 @@ const outputSchema = z.union([
  * Throws `ERR_DWCP_USAGE` if the text is not a report. `where` is the file name for the message.
  */
 export function parseReport(json: string, where: string): Report {
-  const parsed = report.safeParse(valueIn(json));
+  const parsed = report.safeParse(readJson(json));
   if (parsed.success) return parsed.data;
   throw new DwcpError('ERR_DWCP_USAGE', `${where} is no report`, {
     hint: 'Write one with: dwcp bench report --json > FILE',
@@ -71,17 +73,9 @@ export function parseReport(json: string, where: string): Report {
 
 /** Reads what `dwcp bench NAME --json` printed; null when that is neither results nor an error. */
 export function parseOutput(json: string): Pick<Section, 'results' | 'error'> | null {
-  const { data } = outputSchema.safeParse(valueIn(json));
+  const { data } = outputSchema.safeParse(readJson(json));
   if (data === undefined) return null;
   if ('results' in data) return { results: data.results, error: null };
   const { code, message, hint } = data.error;
   return { results: [], error: `${code}: ${message}${hint === null ? '' : `. ${hint}`}` };
-}
-
-function valueIn(json: string): unknown {
-  try {
-    return JSON.parse(json);
-  } catch {
-    return null;
-  }
 }

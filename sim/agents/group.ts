@@ -3,7 +3,6 @@
  * actor and the real log format on a simulated disk. Messages can be lost, duplicated and delayed.
  */
 
-import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import { recordAgentBoot } from '../../src/actors/consensus/owner-records.ts';
@@ -14,17 +13,18 @@ import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { Random } from '../../src/ports/random.ts';
 import type { Application, SnapshotHasher } from '../../src/protocols/consensus/application.ts';
 import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';
-import { concatBytes } from '../../src/protocols/consensus/sessions/table.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import type { RaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
+import { concatBytes } from '../../src/util/concat-bytes.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { asReceived } from '../../src/util/protobuf.ts';
 import { runStepsWithoutClock } from '../../src/util/steps.ts';
 import { Epochs } from '../checkers/epochs.ts';
 import { GroupLog } from '../checkers/group-log.ts';
 import { LogRecovery } from '../checkers/log-recovery.ts';
+import { sha256 } from '../pbft/signing.ts';
 import type { SimHost, World } from '../world/world.ts';
 
 const GROUP = 'ownership';
@@ -263,10 +263,6 @@ export class SimGroup {
 }
 
 const HASHING_US = 300_000;
-
-export function sha256(data: Uint8Array): string {
-  return createHash('sha256').update(data).digest('hex');
-}
 
 /** Hashes large data as a real host does: the result comes later. */
 export function digestOf(host: SimHost): SnapshotHasher {

@@ -9,8 +9,8 @@ import { openEraDisk } from '../../src/storage/era-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { sha256 } from '../pbft/signing.ts';
 import type { SimHost } from '../world/world.ts';
-import { sha256 } from './group.ts';
 
 /** A step in the change of one record. */
 export interface RecordStep {

@@ -2,6 +2,7 @@
  * A model of the files behind `node.state`. Its chunks cross the simulated links, and survive a
  * crash. It does not compress, and disk faults do not hit it.
  */
+
 import {
   type ChunkReceiveEvent,
   type ChunkReceiver,
@@ -16,8 +17,8 @@ import type { BulkLink } from '../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { sha256 } from '../agents/group.ts';
 import { SimMemory, SimPageSet, SimRegion } from '../hypervisor/memory.ts';
+import { sha256 } from '../pbft/signing.ts';
 import type { SimHost } from '../world/world.ts';
 
 const OPERATION_US = 500;

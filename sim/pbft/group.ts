@@ -2,6 +2,7 @@
  * A minimal simulation of PBFT cores in virtual time, fast enough for tens of thousands of cases.
  * For the Twins test, a member may run as several cores that share its key but no state.
  */
+
 import { createPbft } from '../../src/protocols/pbft/pbft.ts';
 import type {
   Conviction,
@@ -16,6 +17,7 @@ import type {
   PbftTiming,
   SigningDomain,
 } from '../../src/protocols/pbft/types.ts';
+import { EventHeap } from '../world/event-queue.ts';
 import { Xoshiro } from '../world/random.ts';
 import { isSimulatedSignature, sha256, simulatedSignature } from './signing.ts';
 
@@ -77,7 +79,7 @@ export interface Core {
 
 interface Event {
   readonly atUs: number;
-  readonly order: number;
+  readonly sequence: number;
   readonly run: () => void;
 }
 
@@ -89,7 +91,7 @@ export class PbftGroup {
   isConnected: (from: Core, to: Core) => boolean = () => true;
   lossPermyriad: number;
   readonly #options: GroupOptions;
-  readonly #events: Event[] = [];
+  readonly #events = new EventHeap<Event>();
   #order = 0;
   #requestId = 0;
 
@@ -159,9 +161,9 @@ export class PbftGroup {
     const endUs = this.nowUs + forUs;
     for (;;) {
       if (until()) return true;
-      const next = this.#events[0];
-      if (next === undefined || next.atUs > endUs) break;
-      this.#pop();
+      const next = this.#events.peek();
+      if (next === null || next.atUs > endUs) break;
+      this.#events.pop();
       this.nowUs = next.atUs;
       next.run();
     }
@@ -249,37 +251,6 @@ export class PbftGroup {
 
   #push(atUs: number, run: () => void): void {
     this.#order += 1;
-    const event = { atUs, order: this.#order, run };
-    const events = this.#events;
-    let at = events.length;
-    events.push(event);
-    while (at > 0) {
-      const parent = (at - 1) >> 1;
-      if (!isBefore(event, events[parent] as Event)) break;
-      events[at] = events[parent] as Event;
-      at = parent;
-    }
-    events[at] = event;
+    this.#events.push({ atUs, sequence: this.#order, run });
   }
-
-  #pop(): void {
-    const events = this.#events;
-    const last = events.pop() as Event;
-    if (events.length === 0) return;
-    let at = 0;
-    for (;;) {
-      let child = 2 * at + 1;
-      if (child >= events.length) break;
-      const right = events[child + 1];
-      if (right !== undefined && isBefore(right, events[child] as Event)) child += 1;
-      if (!isBefore(events[child] as Event, last)) break;
-      events[at] = events[child] as Event;
-      at = child;
-    }
-    events[at] = last;
-  }
-}
-
-function isBefore(a: Event, b: Event): boolean {
-  return a.atUs < b.atUs || (a.atUs === b.atUs && a.order < b.order);
 }

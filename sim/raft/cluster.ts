@@ -1,6 +1,7 @@
 /** The state that the replicas of one run share: disks, client requests and checkers. */
 
 import type { Message } from '../../src/protocols/raft/data.ts';
+import { founder } from '../../src/protocols/raft/fresh.ts';
 import { checkedTiming } from '../../src/protocols/raft/limits.ts';
 import type {
   ConfigurationChange,
@@ -8,7 +9,6 @@ import type {
   RaftLimits,
   RaftTiming,
   ReadGuarantee,
-  Restored,
 } from '../../src/protocols/raft/types.ts';
 import type { Candidate, RaftChecker } from '../checkers/raft/checker.ts';
 import { RaftWatch, raftCheckers } from '../checkers/raft/watch.ts';
@@ -95,7 +95,7 @@ export class RaftCluster {
     const id = host.index + 1;
     let store = this.#stores.get(id);
     if (store === undefined) {
-      store = new RaftStore(this.#bootstrap());
+      store = new RaftStore(founder(this.#world.hosts.map(({ index }) => index + 1)));
       this.#stores.set(id, store);
     } else {
       store.crash(host.random('raft-disk'));
@@ -294,23 +294,6 @@ export class RaftCluster {
     if (!random.chance(EARLY_ACTION_PERMYRIAD)) return;
     this.#world.sometimes('an operator acted right behind a change');
     this.#act(replica, random);
-  }
-
-  #bootstrap(): Restored {
-    const voters = new Set(this.#world.hosts.map(({ index }) => index + 1));
-    const none: ReadonlySet<number> = new Set();
-    const others = { votersOutgoing: none, learners: none, learnersNext: none, autoLeave: false };
-    const configuration = { voters, ...others };
-    return {
-      hardState: { term: 0, vote: null, commit: 0 },
-      snapshot: { index: 0, term: 0, configuration, sizeBytes: 0, digest: '' },
-      entries: [],
-      compacted: null,
-      appliedIndex: 0,
-      partialSnapshot: null,
-      damagedIndex: null,
-      voteDamaged: false,
-    };
   }
 }
 

@@ -36,13 +36,9 @@ const SOON_US = 1_000;
  * they get their own small heap, apart from the hundreds of timers and planned faults.
  */
 export class EventQueue {
-  readonly #soon = new EventHeap();
-  readonly #later = new EventHeap();
+  readonly #soon = new EventHeap<SimEvent>();
+  readonly #later = new EventHeap<SimEvent>();
   #poppedUs = 0;
-
-  get size(): number {
-    return this.#soon.size + this.#later.size;
-  }
 
   peek(): SimEvent | null {
     return this.#first().peek();
@@ -58,32 +54,30 @@ export class EventQueue {
     return event;
   }
 
-  #first(): EventHeap {
+  #first(): EventHeap<SimEvent> {
     const soon = this.#soon.peek();
     const later = this.#later.peek();
     return soon !== null && (later === null || before(soon, later)) ? this.#soon : this.#later;
   }
 }
 
+type Scheduled = Pick<SimEvent, 'atUs' | 'sequence'>;
+
 /** A heap with four children per node. */
-class EventHeap {
-  readonly #heap: SimEvent[] = [];
+export class EventHeap<Event extends Scheduled> {
+  readonly #heap: Event[] = [];
 
-  get size(): number {
-    return this.#heap.length;
-  }
-
-  peek(): SimEvent | null {
+  peek(): Event | null {
     return this.#heap[0] ?? null;
   }
 
-  push(event: SimEvent): void {
+  push(event: Event): void {
     const heap = this.#heap;
     let at = heap.length;
     heap.push(event);
     while (at > 0) {
       const parentAt = (at - 1) >> 2;
-      const parent = heap[parentAt] as SimEvent;
+      const parent = heap[parentAt] as Event;
       if (!before(event, parent)) break;
       heap[at] = parent;
       at = parentAt;
@@ -91,11 +85,11 @@ class EventHeap {
     heap[at] = event;
   }
 
-  pop(): SimEvent {
+  pop(): Event {
     const heap = this.#heap;
     const first = heap[0];
     assert(first !== undefined, 'an event to take');
-    const last = heap.pop() as SimEvent;
+    const last = heap.pop() as Event;
     const length = heap.length;
     if (length === 0) return first;
     let at = 0;
@@ -103,10 +97,10 @@ class EventHeap {
       const childAt = at * 4 + 1;
       if (childAt >= length) break;
       let bestAt = childAt;
-      let best = heap[childAt] as SimEvent;
+      let best = heap[childAt] as Event;
       const end = Math.min(childAt + 4, length);
       for (let other = childAt + 1; other < end; other += 1) {
-        const candidate = heap[other] as SimEvent;
+        const candidate = heap[other] as Event;
         if (before(candidate, best)) {
           best = candidate;
           bestAt = other;
@@ -121,6 +115,6 @@ class EventHeap {
   }
 }
 
-function before(a: SimEvent, b: SimEvent): boolean {
+function before(a: Scheduled, b: Scheduled): boolean {
   return a.atUs < b.atUs || (a.atUs === b.atUs && a.sequence < b.sequence);
 }

@@ -1,10 +1,6 @@
-import { readFileSync } from 'node:fs';
+import { HOST_FILES } from './host-files.ts';
 
 /** A random id that the kernel draws at each boot. Empty if `/proc` hides it. */
 export function kernelBootId(): string {
-  try {
-    return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
-  } catch {
-    return '';
-  }
+  return HOST_FILES.readText('/proc/sys/kernel/random/boot_id') ?? '';
 }

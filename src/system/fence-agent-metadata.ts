@@ -1,5 +1,7 @@
 /** What a fence agent says about itself with `action=metadata`, and how that changes its input. */
+
 import { parseXml, XmlElement } from '@rgrove/parse-xml';
+import { nullOnError } from '../util/errors.ts';
 
 export interface FenceAgentMetadata {
   /** It fences by taking away an access that must first be granted, as `fence_scsi` does. */
@@ -50,11 +52,7 @@ function canonicalName(name: string): string {
 }
 
 function rootOf(xml: string): XmlElement | null {
-  try {
-    return parseXml(xml, { ignoreUndefinedEntities: true }).root;
-  } catch {
-    return null;
-  }
+  return nullOnError(() => parseXml(xml, { ignoreUndefinedEntities: true }).root);
 }
 
 function elementsAt(parent: XmlElement | null, ...path: readonly string[]): readonly XmlElement[] {

@@ -1,5 +1,7 @@
 /** Reads the small files that describe a host, such as those in /etc and /proc. */
+
 import { readdirSync, readFileSync } from 'node:fs';
+import { nullOnError } from '../util/errors.ts';
 
 export interface HostFiles {
   /** Returns the file's trimmed text, or null if the file is missing or unreadable. */
@@ -12,11 +14,3 @@ export const HOST_FILES: HostFiles = {
   readText: (path) => nullOnError(() => readFileSync(path, 'utf8').trim()),
   listDirectory: (path) => nullOnError(() => readdirSync(path)) ?? [],
 };
-
-export function nullOnError<T>(work: () => T): T | null {
-  try {
-    return work();
-  } catch {
-    return null;
-  }
-}

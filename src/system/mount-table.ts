@@ -1,7 +1,8 @@
 /** Which of this host's configured mounts are not up. */
 import { readlinkSync } from 'node:fs';
 import { posix } from 'node:path';
-import { type HostFiles, nullOnError } from './host-files.ts';
+import { nullOnError } from '../util/errors.ts';
+import type { HostFiles } from './host-files.ts';
 
 /** Units that packages ship are left out: most are conditional, like `var-lib-machines.mount`. */
 const UNIT_DIRECTORIES = [

@@ -125,3 +125,12 @@ export type Completion<T> = (outcome: Outcome<T>) => void;
 export function isAbortError(thrown: unknown): boolean {
   return thrown instanceof Error && thrown.name === 'AbortError';
 }
+
+/** For work whose failure needs no explanation, such as reading about a process that may have ended. */
+export function nullOnError<T>(work: () => T): T | null {
+  try {
+    return work();
+  } catch {
+    return null;
+  }
+}

@@ -9,10 +9,10 @@ const MANAGES_VMS = /^src\/(?:hypervisors|actors|system)\//;
 /** The modules that may use `node:fs`, by what they use it for. None may follow a VM's path with it. */
 const DIRECT_ACCESS = {
   '/proc, /sys and /dev, without following a link to a disk': `
-    process/control-group vmm/host/memory storage/image-files process/control process/progress
-    storage/calls system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
+    process/control-group storage/image-files process/control process/progress
+    storage/calls system/host-figures libvirt/real/keeper qemu/checks/source
     qemu/checks/open-files qemu/network/configure qemu/network/devices
-    qemu/network/open-interfaces process/find vmm/direct/touched-pages
+    process/find vmm/direct/touched-pages
     vmm/memory vmm/volumes/devices vmm/volumes/host
     vmm/volumes/processes`,
   'the data directory': `

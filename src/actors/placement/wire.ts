@@ -1,4 +1,5 @@
 /** Encodes and decodes placement messages. A peer's message is validated here. */
+
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
@@ -13,6 +14,7 @@ import {
 import type { DryRunReport } from '../../protocols/placement/plans/plan-dry-runs.ts';
 import { HELD_MIGRATION_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
+import { nullOnError } from '../../util/errors.ts';
 import { amount, name } from '../schemas.ts';
 import { cpuToWire } from './cpu-bits.ts';
 import { convergenceOptionsSchema, hostReplySchema, problemSchema } from './schemas.ts';
@@ -48,11 +50,7 @@ export function encodePlacement(message: PlacementMessage): Uint8Array {
 
 /** Returns null for a malformed message, or one that only a newer release knows. */
 export function decodePlacement(body: Uint8Array): PlacementMessage | null {
-  try {
-    return fromWire(dwcp.PlacementMessage.decode(body));
-  } catch {
-    return null;
-  }
+  return nullOnError(() => fromWire(dwcp.PlacementMessage.decode(body)));
 }
 
 function toWire(message: PlacementMessage): dwcp.IPlacementMessage {

@@ -15,7 +15,8 @@ import { join } from 'node:path';
 import { hugeTmpfsProblem } from '../../hypervisors/qemu/direct/huge-pages.ts';
 import { probeWriteTracking, type RdmaPorts, rdmaPorts } from '../../native.ts';
 import type { KernelTrackingBackend } from '../../ports/memory.ts';
-import { HOST_FILES, type HostFiles, nullOnError } from '../../system/host-files.ts';
+import { HOST_FILES, type HostFiles } from '../../system/host-files.ts';
+import { nullOnError } from '../../util/errors.ts';
 
 const SUBPROCESS_TIMEOUT_MS = 5_000;
 

@@ -4,8 +4,9 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { HOST_FILES, type HostFiles, nullOnError } from '../../system/host-files.ts';
+import { HOST_FILES, type HostFiles } from '../../system/host-files.ts';
 import { fileSystemTypesByMount } from '../../system/mount-table.ts';
+import { nullOnError } from '../../util/errors.ts';
 
 const MOUNTS_MAX = 1_024;
 const VOLATILE_DIRECTORIES = ['/dev', '/proc', '/sys', '/run', '/var/lib/libvirt/qemu/ram'];

@@ -7,9 +7,9 @@ import { constants as fileConstants, readlinkSync } from 'node:fs';
 import { constants } from 'node:os';
 import { getSystemErrorMap } from 'node:util';
 import { type NativeStorageCall, startStorageCall } from '../../native.ts';
-import { HOST_FILES, nullOnError } from '../../system/host-files.ts';
+import { HOST_FILES } from '../../system/host-files.ts';
 import { mountPointOf } from '../../system/mount-table.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, nullOnError } from '../../util/errors.ts';
 
 export interface StorageRequest {
   /** A name from `native/disk/file_operations.cc`. */

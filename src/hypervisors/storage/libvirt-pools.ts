@@ -2,7 +2,8 @@
 import { posix } from 'node:path';
 import type { Pool } from '../../protocols/libvirt/disks/pool-volumes.ts';
 import { attributeAt, descendants, find, findAll, parseXml } from '../../protocols/libvirt/xml.ts';
-import { type HostFiles, nullOnError } from '../../system/host-files.ts';
+import type { HostFiles } from '../../system/host-files.ts';
+import { nullOnError } from '../../util/errors.ts';
 
 /** The defined pools, and the active ones. An active pool ignores later edits, so it comes last. */
 const POOL_XML_DIRECTORIES = ['/etc/libvirt/storage', '/run/libvirt/storage'];

@@ -5,7 +5,7 @@ import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../../ports/vmm/progress.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, nullOnError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { attempt } from '../../util/steps.ts';
 import { awaitOwnEventLoopTurn } from '../host/own-turn.ts';
@@ -226,11 +226,11 @@ export function qmpArgument(runDirectory: string): string {
 
 /** The tail of QEMU's log. Empty when the log is empty or missing. */
 export function stderrTail(runDirectory: string): string {
-  try {
-    return readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_TAIL_BYTES);
-  } catch {
-    return '';
-  }
+  return (
+    nullOnError(() =>
+      readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_TAIL_BYTES),
+    ) ?? ''
+  );
 }
 
 export async function openQmp(options: QmpOptions): Promise<Qmp> {

@@ -3,6 +3,7 @@
 import { constants, readdirSync, readFileSync, type Stats, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readWholeFile } from '../../native.ts';
+import { nullOnError } from '../../util/errors.ts';
 import { linkTargetOf, readTextOrEmpty } from '../process/find.ts';
 import { withFile } from '../storage/storage.ts';
 
@@ -24,11 +25,7 @@ export interface MappedFile {
 
 /** The bytes allocated in a QEMU's shared RAM files. 0 when the RAM is private or the process is gone. */
 export function allocatedSharedRamBytes(pid: number, root: string = '/'): number {
-  try {
-    return allocatedBytes(sharedFiles(pid, root)) ?? 0;
-  } catch {
-    return 0;
-  }
+  return nullOnError(() => allocatedBytes(sharedFiles(pid, root)) ?? 0) ?? 0;
 }
 
 /** The bytes allocated in these files. Null if one of the paths no longer leads to its file. */

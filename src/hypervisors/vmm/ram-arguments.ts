@@ -2,8 +2,9 @@
 
 import { statfsSync } from 'node:fs';
 import { basename } from 'node:path';
-import { HOST_FILES, nullOnError } from '../../system/host-files.ts';
+import { HOST_FILES } from '../../system/host-files.ts';
 import { fileSystemTypesByMount, mountPointBehindLinks } from '../../system/mount-table.ts';
+import { nullOnError } from '../../util/errors.ts';
 import {
   type CommandOption,
   OptionSettings,

@@ -8,6 +8,7 @@
  * need it in order to apply the last entry. Any message may be lost.
  */
 import { dwcp } from '#wire';
+import { concatBytes } from '../../util/concat-bytes.ts';
 import { areBytesEqual } from '../../util/equal-bytes.ts';
 import {
   certificateFromWire,
@@ -22,7 +23,6 @@ import {
   verifyCertificate,
 } from './hand-over.ts';
 import { pbftQuorumOf } from './quorum.ts';
-import { concatBytes } from './sessions/table.ts';
 
 /**
  * The state from which a new log starts: the previous log's final state, and the voters' signed

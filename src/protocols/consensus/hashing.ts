@@ -2,8 +2,9 @@
  * Hashes snapshots and backups without holding up heartbeats. `done` is called at once for small
  * data, and later for large data.
  */
+
+import { concatBytes } from '../../util/concat-bytes.ts';
 import type { SnapshotHasher } from './application.ts';
-import { concatBytes } from './sessions/table.ts';
 
 export interface HashedData {
   readonly data: Uint8Array;

@@ -8,6 +8,7 @@
  */
 
 import { dwcp } from '#wire';
+import { concatBytes } from '../../util/concat-bytes.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import { equalBytesConstantTime } from './handshake.ts';
@@ -90,7 +91,7 @@ export function encodeJoinAccept(
   challenge: Uint8Array,
   nonce: Uint8Array,
 ): Uint8Array {
-  const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
+  const mac = key.hmac(key.secret, concatBytes([encodeAscii('dwcp accept'), challenge, nonce]));
   return dwcp.StreamAccept.encode({ mac }).finish();
 }
 
@@ -101,7 +102,7 @@ export function verifyJoinAccept(
   message: Uint8Array,
 ): boolean {
   const accept = tryDecode(dwcp.StreamAccept, message);
-  const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
+  const mac = key.hmac(key.secret, concatBytes([encodeAscii('dwcp accept'), challenge, nonce]));
   return accept !== null && equalBytesConstantTime(mac, accept.mac);
 }
 
@@ -113,20 +114,17 @@ function joinMacInput(challenge: Uint8Array, linkId: Uint8Array, request: JoinRe
   const lengthAndIndex = new Uint8Array(8);
   new DataView(lengthAndIndex.buffer).setUint32(0, node.length);
   new DataView(lengthAndIndex.buffer).setUint32(4, request.streamIndex);
-  return concat(encodeAscii('dwcp join'), challenge, lengthAndIndex, node, linkId, request.nonce);
+  return concatBytes([
+    encodeAscii('dwcp join'),
+    challenge,
+    lengthAndIndex,
+    node,
+    linkId,
+    request.nonce,
+  ]);
 }
 
 /** Names here are ASCII: node ids and our own labels. */
 function encodeAscii(value: string): Uint8Array {
   return Uint8Array.from(value, (letter) => letter.charCodeAt(0) & 0xff);
-}
-
-function concat(...parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let offset = 0;
-  for (const part of parts) {
-    bytes.set(part, offset);
-    offset += part.length;
-  }
-  return bytes;
 }

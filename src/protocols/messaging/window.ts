@@ -3,7 +3,9 @@
  * shares that connection, and the window bounds what can be queued ahead of its next heartbeat.
  * Credit is returned on receipt, so a slow actor never holds up the link.
  */
+
 import { dwcp } from '#wire';
+import { concatBytes } from '../../util/concat-bytes.ts';
 import type { SendQueue } from './send-queue.ts';
 import { MESSAGE_BYTES_MAX } from './types.ts';
 import { AdaptiveWindowSize, WINDOW_BYTES_MAX, WINDOW_BYTES_MIN } from './window-size.ts';
@@ -98,11 +100,7 @@ export class FlowControlWindow {
       )
         return null;
       if (isRecordUnfinished && index === pieces.length - 1) break;
-      records.push(
-        this.#partialRecord.length === 1
-          ? piece
-          : concatBytes(this.#partialRecord, this.#partialRecordBytes),
-      );
+      records.push(this.#partialRecord.length === 1 ? piece : concatBytes(this.#partialRecord));
       this.#partialRecord = [];
       this.#partialRecordBytes = 0;
     }
@@ -116,14 +114,4 @@ function creditCostOf(pieces: readonly Uint8Array[]): number {
     (cost, { length }) => cost + length + PIECE_OVERHEAD_BYTES,
     FRAME_OVERHEAD_BYTES,
   );
-}
-
-function concatBytes(pieces: readonly Uint8Array[], length: number): Uint8Array {
-  const whole = new Uint8Array(length);
-  let offset = 0;
-  for (const piece of pieces) {
-    whole.set(piece, offset);
-    offset += piece.length;
-  }
-  return whole;
 }

@@ -3,8 +3,8 @@
  * replica.
  */
 import { assert } from '../../util/assert.ts';
+import { concatBytes } from '../../util/concat-bytes.ts';
 import { getU64, putU64 } from '../consensus/sessions/command.ts';
-import { concatBytes } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
 const INITIAL_CAPACITY = 256;

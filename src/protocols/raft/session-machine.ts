@@ -4,10 +4,10 @@
  * which only orders opaque bytes.
  */
 import { assert } from '../../util/assert.ts';
+import { concatBytes } from '../../util/concat-bytes.ts';
 import type { Application } from '../consensus/application.ts';
 import { decodeSessionCommand, getU64, putU64 } from '../consensus/sessions/command.ts';
 import {
-  concatBytes,
   type SessionLimits,
   type SessionResult,
   SessionTable,

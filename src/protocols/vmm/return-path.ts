@@ -8,6 +8,7 @@
  * that the last page arrived. SHUT with an error passes and is reported. RECV_BITMAP belongs to
  * post-copy recovery, which dwcp never uses, and is refused like an unknown type.
  */
+import { concatBytes } from '../../util/concat-bytes.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export interface ReturnPathFilterResult {
@@ -64,7 +65,7 @@ export class ReturnPathFilter {
 
   /** Takes bytes in pieces of any size. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
   push(bytes: Uint8Array): ReturnPathFilterResult {
-    const input = concatBytes(this.incompleteMessage, bytes);
+    const input = concatBytes([this.incompleteMessage, bytes]);
     const view = new DataView(input.buffer, input.byteOffset, input.byteLength);
     const forwardedMessages: Uint8Array[] = [];
     let at = 0;
@@ -84,7 +85,7 @@ export class ReturnPathFilter {
     }
     this.incompleteMessage = input.slice(at);
     return {
-      bytesToForward: forwardedMessages.reduce(concatBytes, new Uint8Array(0)),
+      bytesToForward: concatBytes(forwardedMessages),
       isVmLoaded: this.isVmLoaded,
       failureStatus: this.failureStatus,
     };
@@ -136,12 +137,4 @@ function protocolError(what: string): DwcpError {
       hint: 'The destination QEMU is faulty or of an unsupported version. Check its version and its log.',
     },
   );
-}
-
-function concatBytes(first: Uint8Array, second: Uint8Array): Uint8Array {
-  if (first.byteLength === 0) return second;
-  const all = new Uint8Array(first.byteLength + second.byteLength);
-  all.set(first);
-  all.set(second, first.byteLength);
-  return all;
 }

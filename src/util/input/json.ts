@@ -1,4 +1,5 @@
 import type { z } from 'zod';
+import { nullOnError } from '../errors.ts';
 
 /** The type of what a schema accepts, with nothing in it writable. */
 export type Parsed<Schema extends z.ZodType> = DeepReadonly<z.output<Schema>>;
@@ -7,9 +8,7 @@ type DeepReadonly<T> = unknown extends T ? T : { readonly [K in keyof T]: DeepRe
 
 /** Returns null if the text is not valid JSON. */
 export function readJson(json: string | Uint8Array): unknown {
-  try {
-    return JSON.parse(typeof json === 'string' ? json : new TextDecoder().decode(json));
-  } catch {
-    return null;
-  }
+  return nullOnError(() =>
+    JSON.parse(typeof json === 'string' ? json : new TextDecoder().decode(json)),
+  );
 }

@@ -5,6 +5,7 @@
  */
 
 import { z } from 'zod';
+import { nullOnError } from '../errors.ts';
 import { parseBytes } from '../units.ts';
 import { isHost, splitHostPort } from './address.ts';
 import {
@@ -137,9 +138,5 @@ function integer(allowed: string, { min, max, multipleOf = 1 }: Range): z.ZodTyp
 }
 
 function parseBytesOrNaN(text: string): number {
-  try {
-    return parseBytes(text);
-  } catch {
-    return Number.NaN;
-  }
+  return nullOnError(() => parseBytes(text)) ?? Number.NaN;
 }

@@ -1,7 +1,7 @@
 /** Finds the taps and macvtaps that a process has open. */
 
-import { readdirSync } from 'node:fs';
 import { basename } from 'node:path';
+import { HOST_FILES } from '../../../system/host-files.ts';
 import { allPids, linkTargetOf, openFdPathsOf, readTextOrEmpty } from '../../process/find.ts';
 import { storage } from '../../storage/storage.ts';
 
@@ -9,7 +9,7 @@ import { storage } from '../../storage/storage.ts';
 export async function interfaceNamesByFd(pid: number): Promise<ReadonlyMap<string, string>> {
   // Only its device number identifies a macvtap, and asking for that also asks the VM's storage.
   const hasMacvtaps = ['macvtap', 'ipvtap'].some(
-    (kind) => namesIn(`/sys/class/${kind}`).length > 0,
+    (kind) => HOST_FILES.listDirectory(`/sys/class/${kind}`).length > 0,
   );
   const names = (openFdPathsOf(pid) ?? []).map(async (path) => {
     const fd = basename(path);
@@ -51,13 +51,4 @@ async function macvtapAt(path: string): Promise<string | undefined> {
   const device = await charDeviceNumberAt(path);
   if (device === null) return undefined;
   return /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(linkTargetOf(`/sys/dev/char/${device}`))?.[1];
-}
-
-/** Empty if a driver is not loaded. */
-function namesIn(directory: string): readonly string[] {
-  try {
-    return readdirSync(directory);
-  } catch {
-    return [];
-  }
 }

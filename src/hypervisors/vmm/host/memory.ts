@@ -3,8 +3,9 @@
  * because every VM takes RAM only on first touch. `root` is the directory that contains `/proc` and
  * `/sys`.
  */
-import { readdirSync } from 'node:fs';
+
 import { basename, join } from 'node:path';
+import { HOST_FILES } from '../../../system/host-files.ts';
 import type { InterruptibleWork } from '../../../util/slices.ts';
 import { readTextOrEmpty } from '../../process/find.ts';
 import { allocatedBytes, type MappedFile, sharedFiles } from '../memory.ts';
@@ -47,7 +48,7 @@ export function smallPagesTotalBytes(root: string): number {
 }
 
 export function readHugePagePools(root: string): readonly HugePagePool[] {
-  return listDirectory(join(root, HUGE_PAGE_POOLS_PATH)).flatMap((name) => {
+  return HOST_FILES.listDirectory(join(root, HUGE_PAGE_POOLS_PATH)).flatMap((name) => {
     const [, kib] = /^hugepages-(\d+)kB$/.exec(name) ?? [];
     if (kib === undefined) return [];
     const count = (key: string): number =>
@@ -90,7 +91,7 @@ function userSpacePids(proc: string): readonly number[] {
   const kernelThreads = new Set(
     seesKernelThreads ? readTextOrEmpty(`${proc}/2/task/2/children`).split(' ') : [],
   );
-  return listDirectory(proc)
+  return HOST_FILES.listDirectory(proc)
     .filter((name) => !kernelThreads.has(name))
     .map(Number)
     .filter(Number.isInteger);
@@ -132,12 +133,4 @@ function residentBytes(root: string, pid: number): number {
 /** A field that the kernel reports in kB, in bytes; 0 if the file is gone. */
 function readKbFieldAsBytes(path: string, field: RegExp): number {
   return Number(field.exec(readTextOrEmpty(path))?.[1] ?? 0) * 1024;
-}
-
-function listDirectory(directory: string): readonly string[] {
-  try {
-    return readdirSync(directory);
-  } catch {
-    return [];
-  }
 }

@@ -3,7 +3,9 @@
  * after a lost reply or a leader failure, gets its cached result and does not run again. The table
  * is replicated state: only log entries change it, and every snapshot includes it.
  */
+
 import { assert } from '../../../util/assert.ts';
+import { concatBytes } from '../../../util/concat-bytes.ts';
 import { getU64, putU64, type SessionCommand } from './command.ts';
 
 /** The result of applying a {@link SessionCommand}. */
@@ -167,15 +169,5 @@ class SessionTableReader {
 function encodeU64s(...values: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(values.length * U64_BYTES);
   for (const [at, value] of values.entries()) putU64(bytes, at * U64_BYTES, value);
-  return bytes;
-}
-
-export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, at);
-    at += part.length;
-  }
   return bytes;
 }

@@ -3,7 +3,7 @@
  * certificate.
  */
 
-import { concatBytes } from '../../consensus/sessions/table.ts';
+import { concatBytes } from '../../../util/concat-bytes.ts';
 import { settleExecutedRequests } from '../execution.ts';
 import type { PbftState, StateTransfer } from '../state.ts';
 import type { Certificate, Digest, MemberId } from '../types.ts';
