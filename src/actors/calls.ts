@@ -20,6 +20,7 @@ import {
   requestFromWire,
   requestToWire,
 } from './call-wire.ts';
+import { receive } from './host/receive.ts';
 import type { ActorContext, ActorHost, ActorRef } from './host/system.ts';
 import { randomHex } from './ids.ts';
 import type { PeerEvent, PeerLinks } from './router.ts';
@@ -87,10 +88,7 @@ export class PeerCalls<Request extends CallRequest, Answers extends AnswerSchema
       name: protocol.path,
       mailboxLimit: PENDING_CALLS_MAX,
       initialState: () => new PeerCallActor(protocol, dependencies),
-      behavior: (calls, message, context) => {
-        calls.receive(message, context);
-        return calls;
-      },
+      behavior: receive,
     });
   }
 

@@ -3,6 +3,7 @@
  * requires encoding the whole state, so it is computed only when the log is idle, and at fixed
  * indexes while the log is busy.
  */
+
 import type { Storage } from '../../ports/storage.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import {
@@ -14,6 +15,7 @@ import {
   type StateDigest,
 } from '../../protocols/consensus/digests.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerEvent } from '../router.ts';
 import { stateDivergedError } from './cluster-errors.ts';
@@ -46,10 +48,7 @@ export function auditorActor(
     name: 'auditor',
     mailboxLimit: 8192,
     initialState: (context) => new DivergenceAuditor(options, context),
-    behavior: (auditor, message, context) => {
-      auditor.receive(message, context);
-      return auditor;
-    },
+    behavior: receive,
   };
 }
 

@@ -17,6 +17,7 @@ import type { HostPort } from '../../ports/transport.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
@@ -104,10 +105,7 @@ export function spawnGroupChangeActor(
     name: 'group-changes',
     mailboxLimit: 64,
     initialState: () => new GroupChangeActor(options),
-    behavior: (changes, message, context) => {
-      changes.receive(message, context);
-      return changes;
-    },
+    behavior: receive,
     onStop: (changes) => changes.close(),
   });
 }

@@ -14,6 +14,7 @@ import { clusterIdFromNonce } from '../../protocols/ownership/start-nonce.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type AgentBoot, hostRemovedError, rollBackBootCount } from './owner-records.ts';
@@ -101,10 +102,7 @@ export function ownerActor(options: OwnerOptions): SpawnOptions<OwnerActor, Owne
     name: 'owner',
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => new OwnerActor(options, context),
-    behavior: (owner, message, context) => {
-      owner.receive(message, context);
-      return owner;
-    },
+    behavior: receive,
   };
 }
 

@@ -4,6 +4,7 @@
  * host calls for PBFT. It collects the voting keys, proposes its consent, and waits for the new
  * era. It also tracks the other hosts' reputation.
  */
+
 import type { GroupChange } from '../../ports/group/group.ts';
 import type {
   OwnershipAnswer,
@@ -29,6 +30,7 @@ import {
   untrustedHostsError,
 } from '../consensus/change-errors.ts';
 import type { Conviction, EngineWiring } from '../consensus/engine.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { readConvictions } from '../pbft/evidence.ts';
 import type { KeyExchangeMessage } from './key-exchange.ts';
@@ -96,10 +98,7 @@ export function eraChangeProposerActor(
     name: 'steward',
     mailboxLimit: 1024,
     initialState: (context) => new EraChangeProposer(options, context),
-    behavior: (eraChangeProposer, message, context) => {
-      eraChangeProposer.receive(message, context);
-      return eraChangeProposer;
-    },
+    behavior: receive,
   };
 }
 

@@ -10,6 +10,7 @@ import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerEvent } from '../router.ts';
@@ -52,10 +53,7 @@ export function keyExchangeActor(
     name: 'key-exchange',
     mailboxLimit: 4096,
     initialState: () => new KeyExchange(options),
-    behavior: (exchange, message, context) => {
-      exchange.receive(message, context);
-      return exchange;
-    },
+    behavior: receive,
   };
 }
 

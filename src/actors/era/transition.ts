@@ -17,6 +17,7 @@ import { tryDecode } from '../../util/protobuf.ts';
 import { type AppliedLog, createInitialMachine } from '../consensus/applied-log.ts';
 import { RestartNeededError } from '../consensus/cluster-errors.ts';
 import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerEvent } from '../router.ts';
@@ -61,10 +62,7 @@ export function eraTransitionActor(
     name: 'successor',
     mailboxLimit: 4096,
     initialState: (context) => new EraTransitionActor(options, context),
-    behavior: (eraTransition, message, context) => {
-      eraTransition.receive(message, context);
-      return eraTransition;
-    },
+    behavior: receive,
   };
 }
 

@@ -1,5 +1,6 @@
 /** Runs a `Link` as an actor. */
 
+import { receive } from '../host/receive.ts';
 import type { SpawnOptions } from '../host/system.ts';
 import { failUnreadRequests } from '../host/unread.ts';
 import { linkLostError } from './errors.ts';
@@ -18,10 +19,7 @@ export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage>
       link.start(context);
       return link;
     },
-    behavior: (link, message, context) => {
-      link.receive(message, context);
-      return link;
-    },
+    behavior: receive,
     onStop: (link) => link.close(),
     onUnread: failUnreadRequests(() => linkLostError(options.peer.id, 'it was closed')),
   };

@@ -18,6 +18,7 @@ import {
 } from '../../protocols/link/stream-join.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
 import type { StreamEventRelay } from './stream-event-relay.ts';
@@ -74,10 +75,7 @@ export function dialledStreamActor(
       stream.receive({ type: 'dial' }, context);
       return stream;
     },
-    behavior: (stream, message, context) => {
-      stream.receive(message, context);
-      return stream;
-    },
+    behavior: receive,
     onStop: (stream) => stream.close(),
   };
 }

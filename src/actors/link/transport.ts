@@ -1,4 +1,5 @@
 /** The listening sockets of one host. Each incoming connection goes to its peer's link. */
+
 import type {
   BulkStream,
   BulkStreamEvent,
@@ -10,6 +11,7 @@ import type {
 import { unverifiedNodeIdOf } from '../../protocols/link/stream-join.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { AddressAnnouncer } from './address-announcer.ts';
 import { linkActor } from './link-actor.ts';
@@ -61,10 +63,7 @@ export function transportActor(options: LinksOptions): SpawnOptions<Transport, T
       transport.start(context);
       return transport;
     },
-    behavior: (transport, message, context) => {
-      transport.receive(message, context);
-      return transport;
-    },
+    behavior: receive,
     onStop: (transport) => transport.close(),
   };
 }

@@ -1,4 +1,5 @@
 /** A generic actor for a protocol that keeps its state in a class and watches the host table. */
+import { type Receiver, receive } from '../host/receive.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { ProtocolClusterView } from '../protocols.ts';
 
@@ -7,8 +8,7 @@ export interface HostsChangedMessage {
   readonly type: 'hosts';
 }
 
-export interface ActorBody<M> {
-  receive(message: M, context: ActorContext<M>): void;
+export interface ActorBody<M> extends Receiver<M> {
   close?(): void;
 }
 
@@ -26,10 +26,7 @@ export function spawnHostWatchingActor<M>(
     name,
     mailboxLimit: MAILBOX_LIMIT,
     initialState: createBody,
-    behavior: (body, message, context) => {
-      body.receive(message, context);
-      return body;
-    },
+    behavior: receive,
     onStop: (body) => body.close?.(),
   });
   // If the mailbox is full, the actor picks up this change together with the next one.

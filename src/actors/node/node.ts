@@ -1,7 +1,9 @@
 /** The node's actor. It dispatches each message to the table or helper that handles it. */
+
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { SpawnOptions } from '../host/system.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { PLACEHOLDER_PARAMETERS } from '../migration/parameters.ts';
@@ -36,10 +38,7 @@ export function nodeActor(options: NodeActorOptions): SpawnOptions<NodeState, No
     name: 'node',
     mailboxLimit: NODE_MAILBOX_LIMIT,
     initialState: (context) => new NodeState(options, context),
-    behavior: (state, message, context) => {
-      state.receive(message, context);
-      return state;
-    },
+    behavior: receive,
     onStop: (state) => state.detach(),
   };
 }

@@ -23,6 +23,7 @@ import {
   type ReplicaStatus,
   replicaStoppedError,
 } from '../consensus/messages.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { failUnreadRequests } from '../host/unread.ts';
 import {
@@ -72,10 +73,7 @@ export function pbftActor(
     name: `pbft-${options.group}`,
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => new PbftReplica(options, context),
-    behavior: (replica, message, context) => {
-      replica.receive(message, context);
-      return replica;
-    },
+    behavior: receive,
     onStop: (replica) => replica.close(),
     onUnread: failUnreadRequests(() => replicaStoppedError(options.group)),
   };

@@ -20,6 +20,7 @@ import {
 } from '../../protocols/placement/plans/plan-table.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { type InterruptibleWork, runSlice } from '../../util/slices.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PeerEvent } from '../router.ts';
@@ -118,10 +119,7 @@ export function placementActor(
     name: 'placement',
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => new PlacementActor(options, context),
-    behavior: (state, message, context) => {
-      state.receive(message, context);
-      return state;
-    },
+    behavior: receive,
   };
 }
 

@@ -17,6 +17,7 @@ import type { Command, Effect, Input, Raft } from '../../protocols/raft/types.ts
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorumError, type ReplicaStatus, replicaStoppedError } from '../consensus/messages.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { failUnreadRequests } from '../host/unread.ts';
 import { ProposalBatch, packForwardedCommands } from './batch.ts';
@@ -63,10 +64,7 @@ function replicaActor(options: ReplicaOptions): SpawnOptions<Replica, ReplicaMes
       replica.start(context);
       return replica;
     },
-    behavior: (replica, message, context) => {
-      replica.receive(message, context);
-      return replica;
-    },
+    behavior: receive,
     onStop: (replica) => replica.close(),
     onUnread: failUnreadRequests(() => replicaStoppedError(options.group)),
   };

@@ -2,6 +2,7 @@
  * Carries out `dwcp group recover`, and answers the inquiry of a host that does. The decisions are
  * made in `protocols/recovery/`. The other survivors get the new state as they get any new era.
  */
+
 import { z } from 'zod';
 import type { Random } from '../../ports/random.ts';
 import type { RecoveryReport } from '../../ports/recovery.ts';
@@ -20,6 +21,7 @@ import { readJson } from '../../util/input/json.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { encodeJsonRecord } from '../consensus/record-fields.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { VmOffRecords } from '../node/custody/off-records.ts';
@@ -93,10 +95,7 @@ export function recovererActor(
     name: 'recoverer',
     mailboxLimit: 8192,
     initialState: () => new Recoverer(dependencies),
-    behavior: (recoverer, message, context) => {
-      recoverer.receive(message, context);
-      return recoverer;
-    },
+    behavior: receive,
   };
 }
 

@@ -5,6 +5,7 @@
  *
  *   removing -> joining -> voting -> done
  */
+
 import type { Storage } from '../../ports/storage.ts';
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
 import { PhaseMachine, type Transitions } from '../../protocols/phases.ts';
@@ -13,6 +14,7 @@ import { changeInProgressError } from '../consensus/change-errors.ts';
 import type { GroupChangeMessage } from '../consensus/changes.ts';
 import { REJOIN_KEY } from '../consensus/owner-records.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { PeerAddressBook } from '../membership/peer-address-book.ts';
 import type { NodeView } from '../view/view.ts';
@@ -44,10 +46,7 @@ export function rejoinerActor(dependencies: RejoinerDependencies): SpawnOptions<
     name: 'rejoiner',
     mailboxLimit: 1,
     initialState: (context) => new Rejoiner(dependencies, context),
-    behavior: (rejoiner, message, context) => {
-      rejoiner.receive(message, context);
-      return rejoiner;
-    },
+    behavior: receive,
   };
 }
 

@@ -2,6 +2,7 @@
  * The relay forwards connections between local programs, such as two QEMUs, over the links between
  * hosts. This actor performs the socket and link I/O for `RelayCore`.
  */
+
 import type { LocalConnection, LocalSockets, SocketAddress } from '../../ports/local-sockets.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -15,6 +16,7 @@ import {
 import type { ConnectionRef, RelayEffect, RelayInput } from '../../protocols/relay/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerEvent } from '../router.ts';
 import { RelayedConnection } from './relayed-connection.ts';
@@ -56,10 +58,7 @@ export function relayActor(options: RelayOptions): SpawnOptions<Relay, RelayActo
     name: 'relay',
     mailboxLimit: 4_096,
     initialState: () => new Relay(options),
-    behavior: (relay, message, context) => {
-      relay.receive(message, context);
-      return relay;
-    },
+    behavior: receive,
     onStop: (relay) => relay.close(),
   };
 }

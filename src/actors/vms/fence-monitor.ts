@@ -1,4 +1,5 @@
 /** The actor of `FenceDeviceTrust`. It tests the other hosts' fence devices, and stores the verdicts. */
+
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { PowerState, VmHostServices } from '../../ports/vms.ts';
 import type {
@@ -8,6 +9,7 @@ import type {
 } from '../../protocols/vms/fence-device-trust.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Outcome } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
@@ -37,10 +39,7 @@ export function fenceMonitorActor(
     name: 'fence-monitor',
     mailboxLimit: 1,
     initialState: (context) => new FenceMonitor(dependencies, context),
-    behavior: (actor, message, context) => {
-      actor.receive(message, context);
-      return actor;
-    },
+    behavior: receive,
     onStop: (actor) => actor.killRunningFenceTest(),
   };
 }

@@ -11,6 +11,7 @@ import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts
 import type { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
 export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
@@ -58,10 +59,7 @@ export function deadHostFencingActor(
     name: 'fencing',
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => new FencingActor(dependencies, context),
-    behavior: (actor, message, context) => {
-      actor.receive(message, context);
-      return actor;
-    },
+    behavior: receive,
     onStop: (actor) => actor.killFenceCommands(),
   };
 }

@@ -1,4 +1,5 @@
 /** The actor that announces this host's shutdown, and performs the effects of `HostShutdown`. */
+
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Plan } from '../../ports/placement.ts';
 import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
@@ -12,6 +13,7 @@ import {
 } from '../../protocols/vms/host-shutdown.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
@@ -56,10 +58,7 @@ export function shutdownActor(
     name: 'shutdown',
     mailboxLimit: 64,
     initialState: () => new ShutdownActor(dependencies),
-    behavior: (actor, message, context) => {
-      actor.receive(message, context);
-      return actor;
-    },
+    behavior: receive,
   };
 }
 

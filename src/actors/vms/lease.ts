@@ -13,6 +13,7 @@ import type { LocalVm } from '../../protocols/vms/protection/leased-vms.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
@@ -65,10 +66,7 @@ export function spawnLease(host: ActorHost, dependencies: LeaseDependencies): Sp
     name: 'lease',
     mailboxLimit: 16,
     initialState: (context) => new LeaseActor(dependencies, holder, context),
-    behavior: (lease, message, context) => {
-      lease.receive(message, context);
-      return lease;
-    },
+    behavior: receive,
   });
   return { actor, isOverdue: (vm) => holder.isOverdue(vm, guard.nowUs()) };
 }

@@ -8,6 +8,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt, callWithThrowAsFailure } from '../../util/steps.ts';
 import { tooManyCallsError } from '../calls.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
 export type PortAction = Exclude<VmAction, { readonly type: 'watchLog' }>;
@@ -49,10 +50,7 @@ export function vmProcedureActor(
     name: 'vm-procedures',
     mailboxLimit: RUNNING_PROCEDURES_MAX,
     initialState: (context) => new ProcedureActor(dependencies, context),
-    behavior: (procedures, message, context) => {
-      procedures.receive(message, context);
-      return procedures;
-    },
+    behavior: receive,
   };
 }
 

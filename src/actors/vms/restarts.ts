@@ -1,4 +1,5 @@
 /** The actor that reports this host's VMs that have ended or lack a process, and runs `RestartLoop`. */
+
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { RunReportCommand } from '../../ports/ownership/history.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
@@ -17,6 +18,7 @@ import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion } from '../../util/errors.ts';
+import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { VmEndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
@@ -55,10 +57,7 @@ export function restartActor(
     // One waiting poll serves for all, and a slow start is reported again.
     mailboxLimit: 1,
     initialState: (context) => new RestartActor(dependencies, context),
-    behavior: (actor, message, context) => {
-      actor.receive(message, context);
-      return actor;
-    },
+    behavior: receive,
   };
 }
 

@@ -22,6 +22,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
+import { receive } from '../../host/receive.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
 import { failUnreadRequests } from '../../host/unread.ts';
 import { migrationIdOfAttempt } from '../../ids.ts';
@@ -324,10 +325,7 @@ export class SessionTable {
       name: `migration-${migrationId}`,
       mailboxLimit: SESSION_MAILBOX_LIMIT,
       initialState,
-      behavior: (session, message, sessionContext) => {
-        session.receive(message, sessionContext);
-        return session;
-      },
+      behavior: receive,
       onStop: (session) => session.stopped(),
       onUnread: failUnreadRequests(() => migrationEndedError(migrationIdOfAttempt(migrationId))),
     });

@@ -18,6 +18,7 @@ import type { Command } from '../../../protocols/raft/types.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { failed, succeeded } from '../../../util/errors.ts';
 import { noQuorumError, type ReplicaStatus } from '../../consensus/messages.ts';
+import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import { failUnreadRequests } from '../../host/unread.ts';
 import { packForwardedCommands } from '../batch.ts';
@@ -61,10 +62,7 @@ export function followerActor(options: FollowerOptions): SpawnOptions<Follower, 
     name: 'follower',
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => new Follower(options, context),
-    behavior: (follower, message, context) => {
-      follower.receive(message, context);
-      return follower;
-    },
+    behavior: receive,
     onStop: (follower) => follower.close(),
     onUnread: failUnreadRequests(replicaReplacedError),
   };

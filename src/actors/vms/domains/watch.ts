@@ -2,6 +2,7 @@
  * The actor that answers libvirt's hook, and looks at the managed domains in turn. It polls,
  * because libvirt sends no event for a snapshot or a change of autostart.
  */
+
 import {
   type DomainStartQuery,
   type LocalLibvirt,
@@ -14,6 +15,7 @@ import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
 import { type InterruptibleWork, mapInterruptibly, runSlice } from '../../../util/slices.ts';
 import { runStepsWithoutClock } from '../../../util/steps.ts';
+import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { WriterWatch } from '../writers/watch.ts';
 import type { DomainDependencies, HostDomains } from './domains.ts';
@@ -54,10 +56,7 @@ export function domainWatchActor(
     name: 'domains',
     mailboxLimit: 16,
     initialState: (context) => new DomainWatcher(dependencies, context),
-    behavior: (watch, message, context) => {
-      watch.receive(message, context);
-      return watch;
-    },
+    behavior: receive,
     onStop: (watch) => watch.stopServingHook(),
   };
 }
