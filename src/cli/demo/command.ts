@@ -51,7 +51,7 @@ export async function runDemoCommand(options: DemoCommandOptions): Promise<void>
     if (options.size === undefined)
       report(`internet mode: the VM has ${size}; change that with --size`);
     if (options.dirtyRate === undefined) report(`internet mode: the guest writes ${dirtyRate}`);
-    const wanResult = await rerunDemoOnWan(wanRerunArguments(requestedOptions, options));
+    const wanResult = await rerunDemoOnWan();
     if ('exitCode' in wanResult) {
       process.exitCode = wanResult.exitCode;
       return;
@@ -63,41 +63,6 @@ export async function runDemoCommand(options: DemoCommandOptions): Promise<void>
       ? localDemoNetworkPath(requestedOptions)
       : parseDemoNetworkPath(options.inside);
   await runDemoOverNetworkPath(path, requestedOptions, options, report);
-}
-
-/**
- * The command-line arguments that run this demo again inside the network namespace that emulates a
- * WAN.
- */
-function wanRerunArguments(
-  {
-    transport,
-    allowPostcopy,
-    disk,
-    electionMs,
-    trustsPeers,
-    ...requestedOptions
-  }: RequestedDemoOptions,
-  { json, requireTransport }: DemoCommandOptions,
-) {
-  const { guest, mode, profile, memoryBytes, dirtyBytesPerSec } = requestedOptions;
-  const sizes = ['--size', `${memoryBytes}`, '--dirty-rate', `${dirtyBytesPerSec}`];
-  return [
-    '--guest',
-    guest,
-    '--mode',
-    mode,
-    '--profile',
-    profile,
-    ...sizes,
-    ...(guest === 'qemu' ? ['--accel', requestedOptions.accel] : []),
-    ...(allowPostcopy ? ['--allow-postcopy'] : []),
-    ...(disk ? ['--disk'] : []),
-    ...['--transport', transport, '--election-ms', `${electionMs}`],
-    ...(requireTransport ? ['--require-transport'] : []),
-    ...(trustsPeers ? [] : ['--trust', 'none']),
-    ...(json ? ['--json'] : []),
-  ];
 }
 
 async function runDemoOverNetworkPath(

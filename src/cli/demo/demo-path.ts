@@ -8,7 +8,6 @@ import { constants } from 'node:os';
 import type { DemoClusterOptions } from '../../lab/cluster.ts';
 import { withCleanUp } from '../../lab/interruption.ts';
 import type { Wan } from '../../lab/wan/wan.ts';
-import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export interface DemoNetworkPath {
@@ -53,9 +52,9 @@ export function parseDemoNetworkPath(json: string): DemoNetworkPath {
  * Reruns the demo in network namespaces that emulate a WAN. Resolves with its exit code, or with
  * the reason why the WAN could not be set up.
  */
-export async function rerunDemoOnWan(
-  args: readonly string[],
-): Promise<{ readonly exitCode: number } | { readonly unavailableReason: string }> {
+export async function rerunDemoOnWan(): Promise<
+  { readonly exitCode: number } | { readonly unavailableReason: string }
+> {
   if (process.getuid?.() !== 0)
     return { unavailableReason: 'a WAN between network namespaces needs root' };
   const { withWan } = await import('../../lab/wan/wan.ts');
@@ -63,7 +62,7 @@ export async function rerunDemoOnWan(
   try {
     return await withWan({ profile: WAN_PROFILE }, async (wan) => {
       hasBegun = true;
-      return { exitCode: await runInWanNamespace(wan, args) };
+      return { exitCode: await runInWanNamespace(wan) };
     });
   } catch (error) {
     if (hasBegun || !(error instanceof DwcpError)) throw error;
@@ -71,21 +70,12 @@ export async function rerunDemoOnWan(
   }
 }
 
-async function runInWanNamespace(wan: Wan, args: readonly string[]): Promise<number> {
+async function runInWanNamespace(wan: Wan): Promise<number> {
   const { shape, addresses, enter } = wan;
   const rate = `${shape.rateBitsPerSec / BITS_PER_MBIT} Mbit/s`;
   const describe = `${WAN_PROFILE}: ${rate}, ${shape.roundTripMs} ms, ${shape.lossPercent} % loss`;
   const emulatedNetwork: EmulatedWanSpec = { describe, addresses, enterB: enter.b };
-  const program = process.argv[1];
-  assert(program !== undefined, 'a command line runs a program');
-  const rerunCommand = [
-    process.execPath,
-    program,
-    'demo',
-    ...args,
-    '--inside',
-    JSON.stringify(emulatedNetwork),
-  ];
+  const rerunCommand = [...process.argv, '--inside', JSON.stringify(emulatedNetwork)];
   const [first = '', ...rest] = [...enter.a, ...rerunCommand];
   const child = spawn(first, rest, {
     stdio: 'inherit',
