@@ -121,12 +121,17 @@
         'memory/tracking/tracking_probe.cc',
         'memory/tracking/write_tracking.cc',
         'memory/tracking/written_pages.cc',
+        # writes
+        'binding/memory/write_watch_wrap.cc',
+        'writes/look_ahead.cc',
+        'writes/write_sampler.cc',
         # qemu
         'binding/process_binding.cc',
         'binding/qemu_binding.cc',
         'binding/qemu_relay_wrap.cc',
         'binding/socket_binding.cc',
         'qemu/pages/block_finder.cc',
+        'qemu/pages/deferred_pages.cc',
         'qemu/pages/process_ram.cc',
         'qemu/pages/ram_rescan.cc',
         'qemu/pages/stream_tap.cc',

@@ -34,7 +34,13 @@ const engine = [...sources('native/engine'), ...core, ...rdma, ...cache, ...memo
 const qemu = ['multifd_parser', 'stream_parser', 'stream_writer', 'token_reader'].map(
   (name) => `native/qemu/${name}.cc`,
 );
-const relay = [...sources('native/qemu'), 'native/engine/local_socket.cc', ...memory];
+const relay = [
+  ...sources('native/qemu'),
+  'native/engine/local_socket.cc',
+  'native/writes/look_ahead.cc',
+  'native/codec/delta.cc',
+  ...memory,
+];
 const transcoder = [
   'native/engine/frame.cc',
   ...sources('native/relay'),

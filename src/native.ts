@@ -16,3 +16,4 @@ export * from './native/rdma.ts';
 export * from './native/relay.ts';
 export * from './native/sockets.ts';
 export * from './native/storage-calls.ts';
+export * from './native/writes.ts';

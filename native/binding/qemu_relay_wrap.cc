@@ -46,6 +46,7 @@ Napi::Function QemuSourceWrap::Define(Napi::Env env) {
                      {InstanceMethod<&QemuSourceWrap::Pages>("pages"),
                       InstanceMethod<&QemuSourceWrap::Drain>("drain"),
                       InstanceMethod<&QemuSourceWrap::ReadToEnd>("readToEnd"),
+                      InstanceMethod<&QemuSourceWrap::DeferHotPages>("deferHotPages"),
                       InstanceMethod<&QemuSourceWrap::Close>("close")});
 }
 
@@ -70,6 +71,10 @@ void QemuSourceWrap::Drain(const Napi::CallbackInfo&) {
 
 void QemuSourceWrap::ReadToEnd(const Napi::CallbackInfo&) {
   if (source_) source_->ReadToEnd();
+}
+
+void QemuSourceWrap::DeferHotPages(const Napi::CallbackInfo& info) {
+  if (source_) source_->DeferHotPages(RegionWrap::From(info[0]).pages());
 }
 
 Napi::Function QemuTargetWrap::Define(Napi::Env env) {

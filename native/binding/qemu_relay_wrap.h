@@ -20,6 +20,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   Napi::Value Pages(const Napi::CallbackInfo& info);
   void Drain(const Napi::CallbackInfo& info);
   void ReadToEnd(const Napi::CallbackInfo& info);
+  void DeferHotPages(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
 
   RunningRelay<qemu::Source> source_;

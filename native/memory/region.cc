@@ -171,6 +171,14 @@ bool Region::IsLost() const {
 // Only the file system may say that a page is a hole: a page that is not resident may be in swap.
 // `mincore` tells how far the data surely goes, where SEEK_HOLE would walk all of a full file.
 void Region::VisitData(uint64_t first, uint64_t end, const PageVisitor& visit) const {
+  if (file_ != nullptr) {
+    // An unreadable page counts as a hole.
+    alignas(64) uint8_t bytes[kPageBytes];
+    for (uint64_t each = first; each < end; each++) {
+      if (file_->Read(each, bytes) == 0) visit(each, 1, bytes);
+    }
+    return;
+  }
   uint64_t at = first < end ? NextData(first) : end;
   if (at >= end) return;
   std::vector<unsigned char> resident(end - first);

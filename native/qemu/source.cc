@@ -82,6 +82,11 @@ void Source::ReadToEnd() {
   Wake();
 }
 
+void Source::DeferHotPages(std::shared_ptr<Region> ram) {
+  std::lock_guard<std::mutex> lock(queue_mutex_);
+  offered_ram_ = std::move(ram);
+}
+
 bool Source::MayRead() {
   if (!qemu_.open() || qemu_ended_ || control_.full()) return false;
   if (is_draining() && !reads_to_end_) return false;
@@ -96,6 +101,9 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
     passes_.OnDrained();
     if (is_drain_requested_.exchange(false)) Emit("drained");
   }
+  // The search for hot pages uses only the time in which the relay would wait for the link.
+  if (deferred_ && !reads_to_end_ && !queue_->HasCapacity() && deferred_->Search()) Wake();
+  if (mode_ == Mode::kAwaitsChunks) SendDeferredPages();
   if (mode_ == Mode::kAwaitsChunks) EndRam();
   if (qemu_ended_ && mode_ != Mode::kAwaitsChunks) control_.EndAfterQueue();
   if (queue_ != nullptr) wanted->push_back({queue_->reader_wakeup().fd(), POLLIN, 0});
@@ -183,15 +191,37 @@ void Source::ContinueRescan() {
 }
 
 void Source::SendParsed() {
-  if (queue_ != nullptr) queue_->Push(read_pages_, &buffer_);
+  if (queue_ != nullptr) {
+    LeaveOutHotPages();
+    queue_->Push(read_pages_, &buffer_);
+  }
   read_pages_.clear();
   if (mode_ == Mode::kPages) FrameWritten();
   if (mode_ == Mode::kPassThrough || mode_ == Mode::kDevices) SendUnframed();
 }
 
+void Source::LeaveOutHotPages() {
+  if (!deferred_) {
+    std::lock_guard<std::mutex> lock(queue_mutex_);
+    const std::shared_ptr<Region> ram = std::move(offered_ram_);
+    if (ram && ram->size_bytes() == parser_.blocks()[ChosenBlocks().front()].bytes)
+      deferred_.emplace(ram);
+  }
+  if (deferred_) deferred_->Filter(&read_pages_);
+}
+
+void Source::SendDeferredPages() {
+  while (deferred_ && !deferred_->empty() && queue_->HasCapacity()) {
+    if (!deferred_->Read(buffer_.get(), PageQueue::kBufferBytes, &read_pages_))
+      return Fail("the paused VM's RAM is unreadable");
+    queue_->Push(std::exchange(read_pages_, {}), &buffer_);
+  }
+}
+
 // Sends the device state as soon as the last chunk of pages has its sequence number. The
 // destination waits for that chunk, which saves a round trip of downtime.
 void Source::EndRam() {
+  if (deferred_ && !deferred_->empty()) return;
   const std::optional<uint64_t> last_sequence = queue_->LastSequence();
   if (!last_sequence) return;
   ByteOutput awaited;

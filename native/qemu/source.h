@@ -10,6 +10,7 @@
 #include <optional>
 
 #include "memory/page_queue.h"
+#include "qemu/pages/deferred_pages.h"
 #include "qemu/pages/ram_rescan.h"
 #include "qemu/pass_tracker.h"
 #include "qemu/relay.h"
@@ -39,6 +40,8 @@ class Source final : public Relay, private TokenSink {
   void Drain();
   // From now on no drain stops the reading, because that would add to the downtime.
   void ReadToEnd();
+  // Leaves the hot pages out of QEMU's current pass. `ram` reads the first of the chosen blocks.
+  void DeferHotPages(std::shared_ptr<Region> ram);
 
  private:
   enum class Mode { kUndecided, kPages, kAwaitsChunks, kDevices, kPassThrough, kFailed };
@@ -59,6 +62,8 @@ class Source final : public Relay, private TokenSink {
   void ReadQemu();
   void ContinueRescan();
   void SendParsed();
+  void LeaveOutHotPages();
+  void SendDeferredPages();
   void EndRam();
   void SendUnframed();
   void SeekEnd();
@@ -73,8 +78,9 @@ class Source final : public Relay, private TokenSink {
   Peer control_;
   std::atomic<bool> reads_to_end_{false};
   std::atomic<bool> is_drain_requested_{false};
-  std::mutex queue_mutex_;  // for other threads, which read `queue_` while the relay's sets it
+  std::mutex queue_mutex_;  // for other threads, which read `queue_` and set `offered_ram_`
   std::shared_ptr<PageQueue> queue_;
+  std::shared_ptr<Region> offered_ram_;
 
   // State that only the relay thread touches.
   RamRescan rescan_;
@@ -83,6 +89,7 @@ class Source final : public Relay, private TokenSink {
   Mode mode_ = Mode::kUndecided;
   bool qemu_ended_ = false;
   PassTracker passes_;
+  std::optional<DeferredPages> deferred_;
   SendBuffer send_buffer_;
   // Skips QEMU's socket for one wait, so that the next read gets a full buffer of pages.
   bool lets_qemu_write_ = false;

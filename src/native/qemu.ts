@@ -60,7 +60,7 @@ export function roundTripQemuStream(
   return addon.qemuRoundTrip(bytes, pieceBytes, connection === 'multifd');
 }
 
-/** Part of another process's memory, as a region that the content cache can read. */
+/** Part of another process's memory, as a region that native code can read. */
 export function openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion {
   return callNative(() => addon.openProcessRam(pid, address, sizeBytes));
 }
@@ -89,6 +89,8 @@ export interface NativeQemuSource {
   drain(): void;
   /** From now on, neither `drain` nor the end of a pass over the RAM stops the reading. */
   readToEnd(): void;
+  /** Leaves the hot pages out of QEMU's current pass. `ram` is from `openProcessRam`. */
+  deferHotPages(ram: NativeRegion): void;
   close(): void;
 }
 

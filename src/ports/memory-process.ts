@@ -12,6 +12,7 @@ import type {
   PageSet,
   RamRegion,
   Region,
+  RegionWriteWatch,
 } from './memory.ts';
 
 /** A range of pages, starting at `firstPage`, to hash with `key`. */
@@ -50,6 +51,8 @@ export interface PageOperations {
     key: DigestKey,
     done: Completion<void>,
   ): void;
+  /** Absent on a simulated host. */
+  readonly watchWrites?: (region: Region) => RegionWriteWatch;
   hashPages(pages: PagesToHash, pageCount: number): Uint8Array;
   /** Removes from `set` the pages that match these hashes, and returns how many they are. */
   removeEqualPages(pages: PagesToHash, hashes: Uint8Array, set: PageSet): number;

@@ -68,6 +68,26 @@ export interface DirtyTracker {
   close(): void;
 }
 
+/** What a running guest has written lately, judged by a sample of its pages. */
+export interface WriteSample {
+  /** Ever longer times up to now, and at least what their writes would cost on an encoding link. */
+  readonly windows: readonly { readonly lengthUs: number; readonly wireBytes: number }[];
+  /** The share of the shortest window's cost that is for pages which changed too much for a delta. */
+  readonly rewrittenShare: number;
+}
+
+/** Each call must complete before the same one is made again. */
+export interface RegionWriteWatch {
+  /** The first sample has no windows, and later ones reach further and further back. */
+  sample(done: Completion<WriteSample>): void;
+  /**
+   * Moves to `into` those of `pages` that the guest has rewritten since an earlier call. Each call's
+   * pages must lie after those of the one before.
+   */
+  removeHotPages(pages: PageSet, into: PageSet, done: Completion<void>): void;
+  close(): void;
+}
+
 /** What to do with the pages that were never touched. Reading one allocates it. */
 export type HolePolicy = 'skip' | 'read';
 

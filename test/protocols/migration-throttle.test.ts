@@ -22,10 +22,16 @@ interface Scene {
   readonly throttlePercentMax?: number;
   readonly refusesThrottle?: boolean;
   readonly canAddStreams?: boolean;
+  /** Its writes are sampled, from this round on. */
+  readonly firstSampledRound?: number;
+  /** From this round on, its load is a hundredth. */
+  readonly firstQuietRound?: number;
+  /** It also rewrites this much memory all the time. */
+  readonly hotBytes?: number;
 }
 
 function migrate(scene: Scene) {
-  const { workingSetBytes, load, partsPerPage = 1, throttlePercentMax = 99 } = scene;
+  const { workingSetBytes, partsPerPage = 1, hotBytes = 0, throttlePercentMax = 99 } = scene;
   const limits = { maxDowntimeMs: 300, maxDowntimeCeilingMs: 300, throttlePercentMax };
   const ladder = new ConvergenceLadder(limits);
   const dirtied = (writtenBytes: number): number =>
@@ -39,8 +45,17 @@ function migrate(scene: Scene) {
     percents.push(percent);
     totalWireBytes += wireBytes;
     const seconds = wireBytes / LINK_BYTES_PER_SEC + (scene.stallSecByRound?.[round] ?? 0);
-    const writtenBytes = load * LINK_BYTES_PER_SEC * (1 - percent / 100) * seconds;
-    const remainingBytes = dirtied(writtenBytes);
+    const load = scene.load / (round >= (scene.firstQuietRound ?? Infinity) ? 100 : 1);
+    const writtenIn = (sec: number): number =>
+      load * LINK_BYTES_PER_SEC * (1 - percent / 100) * sec;
+    const unthrottledHotBytes = percent === 0 ? hotBytes : 0;
+    const costOf = (sec: number): number =>
+      dirtied(writtenIn(sec) / partsPerPage) + unthrottledHotBytes;
+    const remainingBytes = dirtied(writtenIn(seconds)) + unthrottledHotBytes;
+    const windows = Array.from({ length: 13 }, (_, at) => 0.4 * 2 ** at)
+      .filter((sec) => sec <= seconds)
+      .map((sec) => ({ lengthUs: sec * 1e6, wireBytes: costOf(sec) }));
+    const writes = { windows, rewrittenShare: 0, linkBytesPerSec: LINK_BYTES_PER_SEC };
     let decision = ladder.decideAfterRound({
       round,
       sentBytes,
@@ -50,6 +65,7 @@ function migrate(scene: Scene) {
       dirtyBytesPerSec: remainingBytes / seconds,
       maxBytesPerSec: 0,
       stopped: false,
+      ...(round >= (scene.firstSampledRound ?? Infinity) && { writes }),
     });
     while (decision.action === 'help') {
       const { type } = decision.help;
@@ -62,11 +78,14 @@ function migrate(scene: Scene) {
     }
     if (decision.action !== 'round')
       return { hasMoved: decision.action === 'stopAndCopy', percents, totalWireBytes };
-    [sentBytes, wireBytes] = [remainingBytes, dirtied(writtenBytes / partsPerPage)];
+    [sentBytes, wireBytes] = [remainingBytes, costOf(seconds)];
   }
 }
 
-const isNeverThrottled = (scene: Scene): boolean => migrate(scene).percents.every((each) => !each);
+const isNeverThrottled = (scene: Scene): boolean =>
+  [scene, { ...scene, firstSampledRound: 1 }].every(
+    (each) => !migrate(each).percents.some(Boolean),
+  );
 const workingSets = fc.integer({ min: 4 * MB, max: 4000 * MB });
 const loadsUpTo = (max: number) => fc.double({ min: 0.01, max, noNaN: true });
 
@@ -81,13 +100,40 @@ describe('the throttle', () => {
     }
   });
 
+  it('begins after the first round if the writes are sampled, and costs little more than one pass', () => {
+    for (const load of [2, 8, 24]) {
+      const scene = { workingSetBytes: 24 * MB, load, firstSampledRound: 1, canAddStreams: true };
+      const { hasMoved, percents, totalWireBytes } = migrate(scene);
+      assert.deepEqual([hasMoved, percents.lastIndexOf(0)], [true, 0], percents.join(' '));
+      assert.ok(totalWireBytes < 3.35 * 24 * MB, `${totalWireBytes} bytes`);
+    }
+  });
+
+  it('waits until only the small hot part of a large working set is left', () => {
+    const scene = { workingSetBytes: 4000 * MB, load: 0.2, hotBytes: 10 * MB };
+    const { hasMoved, percents } = migrate({ ...scene, firstSampledRound: 1 });
+    assert.ok(hasMoved && percents.lastIndexOf(0) >= 3, percents.join(' '));
+  });
+
+  it('is lifted when the guest calms down', () => {
+    const scene = {
+      workingSetBytes: 4000 * MB,
+      load: 20,
+      firstSampledRound: 1,
+      firstQuietRound: 2,
+    };
+    const { hasMoved, percents } = migrate(scene);
+    assert.ok(hasMoved);
+    assert.deepEqual(percents.slice(0, 3).map(Boolean), [false, true, false]);
+  });
+
   it('takes less from a guest that writes less', () => {
-    const peaks = [1.2, 2, 24].map((load) =>
+    const peaks = [1.2, 1.5, 24].map((load) =>
       Math.max(...migrate({ workingSetBytes: 1000 * MB, load }).percents),
     );
     assert.deepEqual(
       peaks.map((percent) => Math.floor(percent / 10)),
-      [6, 8, 9],
+      [7, 8, 9],
       peaks.join(' '),
     );
   });

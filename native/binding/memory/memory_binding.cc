@@ -10,6 +10,7 @@
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/memory/tracker_wrap.h"
+#include "binding/memory/write_watch_wrap.h"
 #include "binding/native_error.h"
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
@@ -254,6 +255,7 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   PageSetWrap::Register(env, exports);
   TrackerWrap::Register(env, exports);
   RegisterDigests(env, exports);
+  exports.Set("WriteWatch", WriteWatchWrap::Define(env));
   exports.Set("createRegion", Napi::Function::New<CreateRegion>(env));
   exports.Set("createTransparentRegion", Napi::Function::New<CreateTransparent>(env));
   exports.Set("mapRegion", Napi::Function::New<MapRegion>(env));

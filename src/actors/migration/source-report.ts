@@ -64,6 +64,10 @@ export class SourceReportBuilder {
     this.receivedWarnings = new ReceivedWarnings(options.parameters.launch);
   }
 
+  get progress(): TransferProgress {
+    return this.#transferCounters;
+  }
+
   onOpened(outgoing: OutgoingMigration): void {
     this.#earlierAttemptTotals = this.#transferCounters;
     this.#outgoing = outgoing;

@@ -5,7 +5,7 @@
 
 import type { dwcp } from '#wire';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
-import type { Digests } from '../../ports/memory.ts';
+import type { Digests, WriteSample } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import { parametersForAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnPathReceiver } from '../../protocols/migration/return-log.ts';
@@ -55,6 +55,7 @@ import { buildOutgoingOptions, type SourceSessionOptions } from './source-option
 import { SourceReportBuilder } from './source-report.ts';
 import { prepareAndOpenOutgoing } from './storage-handover.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
+import { WriteMeter } from './write-meter.ts';
 
 export type SourceMessage =
   | SessionCommand
@@ -62,6 +63,11 @@ export type SourceMessage =
   | { readonly type: 'checked'; readonly outcome: Outcome<void> }
   | { readonly type: 'outgoing'; readonly outcome: Outcome<OutgoingMigration> }
   | { readonly type: 'measured'; readonly outcome: Outcome<RoundReport> }
+  | {
+      readonly type: 'writesSampled';
+      readonly meter: WriteMeter;
+      readonly outcome: Outcome<WriteSample>;
+    }
   | { readonly type: 'sample' };
 
 const PROGRESS_SAMPLE_INTERVAL_US = 200_000;
@@ -82,6 +88,8 @@ export class SourceSession {
   readonly #cutovers = new PendingCutovers();
   readonly #recordWrites = new OutgoingRecordWrites();
   #outgoing: OutgoingMigration | null = null;
+  /** Null while no outgoing migration is open, and if the VM may not be throttled. */
+  #writeMeter: WriteMeter | null = null;
   /** The VM's ownership history as last passed to the state machine. */
   #ownershipHistory: VmHistory | null;
   #isFinished = false;
@@ -130,6 +138,7 @@ export class SourceSession {
         if (this.#machine.hold)
           this.#step({ type: 'clock', wallMs: this.#options.wallMs() }, context);
         this.#publishStatus(context);
+        this.#sampleWritesIfDue(context);
         return context.setTimer('sample', context.nowUs() + PROGRESS_SAMPLE_INTERVAL_US, message);
       case 'linkEvent':
         return this.#onLinkEvent(message.event, context);
@@ -139,8 +148,14 @@ export class SourceSession {
         return this.#onOutgoingOpened(message.outcome, context);
       case 'measured': {
         const rates = this.#report.sampleRoundRates(context.nowUs());
-        return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
+        const writes = this.#writeMeter?.measured;
+        return this.#step(
+          { type: 'roundDone', outcome: message.outcome, ...rates, writes },
+          context,
+        );
       }
+      case 'writesSampled':
+        return this.#onWritesSampled(message, context);
       case 'cancel':
         return this.#cancel(message, context);
       case 'cutover':
@@ -173,6 +188,28 @@ export class SourceSession {
     if (history === this.#ownershipHistory) return;
     this.#ownershipHistory = history;
     this.#step({ type: 'history', history, vm: ownership.get(parameters.guestName) }, context);
+  }
+
+  #sampleWritesIfDue(context: Context): void {
+    const [meter, writes] = [this.#writeMeter, this.#outgoing?.writes];
+    const { phase, hold } = this.#machine;
+    if (!meter || !writes || phase !== 'precopy' || hold?.isHeld) return;
+    if (!meter.onProgress(this.#report.progress, context.nowUs())) return;
+    const done = context.completion<WriteSample>((outcome) => ({
+      type: 'writesSampled',
+      meter,
+      outcome,
+    }));
+    context.effect(() => writes.sample(done));
+  }
+
+  #onWritesSampled(
+    { meter, outcome }: SourceMessage & { type: 'writesSampled' },
+    context: Context,
+  ): void {
+    const writes = this.#outgoing?.writes;
+    const hasHotPages = meter === this.#writeMeter && meter.onSampled(outcome, context.nowUs());
+    if (hasHotPages && this.#machine.round === 0) context.effect(() => writes?.deferHotPages());
   }
 
   #preflight(context: Context): void {
@@ -243,6 +280,8 @@ export class SourceSession {
     if (outcome.ok) {
       this.#report.onOpened(outcome.value);
       this.#outgoing = outcome.value;
+      if (this.#options.asked?.throttlePercentMax)
+        this.#writeMeter = new WriteMeter(context.nowUs());
       this.#returnPathReceiver = new ReturnPathReceiver();
     }
     this.#step(

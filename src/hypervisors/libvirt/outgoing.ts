@@ -76,6 +76,7 @@ interface MigrationResources {
 
 export class DomainOutgoing implements OutgoingMigration {
   readonly stream: StreamedMemory;
+  readonly writes: OutgoingMigration['writes'];
   readonly returnPath: ReturnPathSource = this;
   readonly #vm: SourceDomain;
   readonly #options: OutgoingOptions<DomainLaunch>;
@@ -170,6 +171,7 @@ export class DomainOutgoing implements OutgoingMigration {
       rescan: resources.rescan,
       onFailure,
     });
+    this.writes = this.#streamCarrier.writes;
     this.#stopUsingOfferedDisks = deduplicateWithOfferedDisks(
       options,
       resources.uncopiedDiskFiles,

@@ -13,6 +13,9 @@ export interface SliceTrackedMemory {
   readonly trackNextSlice: (into: PageSet, done: Completion<TrackedSlice>) => void;
 }
 
+/** Removes pages from a slice. */
+type SliceFilter = (pages: PageSet, done: Completion<void>) => void;
+
 export class FirstRoundSlices {
   readonly #memory: SliceTrackedMemory;
   /** When the tracking of each slice began. */
@@ -20,6 +23,7 @@ export class FirstRoundSlices {
   #remainingPages: number;
   #skippedPages = 0;
   #isPreparingSlice = false;
+  #filter: SliceFilter = (_pages, done) => done(succeeded(undefined));
 
   constructor(memory: SliceTrackedMemory) {
     this.#memory = memory;
@@ -47,23 +51,32 @@ export class FirstRoundSlices {
     return this.#remainingPages > 0 && !this.#isPreparingSlice;
   }
 
+  /** Applies to every slice from the next on. */
+  filterWith(filter: SliceFilter): void {
+    this.#filter = filter;
+  }
+
   /** Starts to track one more slice, or all the rest. */
   next(extent: 'one' | 'rest', done: Completion<PageSet>): void {
     const { host, pageCount } = this.#memory;
-    this.#track(host.createPageSet(pageCount), extent, done);
+    const pages = host.createPageSet(pageCount);
+    const onPrepared: Completion<void> = (outcome) => {
+      this.#isPreparingSlice = false;
+      done(outcome.ok ? succeeded(pages) : outcome);
+    };
+    this.#isPreparingSlice = true;
+    this.#track(pages, extent, onPrepared);
   }
 
-  #track(pages: PageSet, extent: 'one' | 'rest', done: Completion<PageSet>): void {
+  #track(pages: PageSet, extent: 'one' | 'rest', done: Completion<void>): void {
     const { host, trackNextSlice } = this.#memory;
-    this.#isPreparingSlice = true;
     trackNextSlice(pages, (slice) => {
-      this.#isPreparingSlice = false;
       if (!slice.ok) return done(slice);
       this.#sliceTrackingStartsUs.push(host.nowUs());
       this.#remainingPages = slice.value.pagesLeft;
       this.#skippedPages += slice.value.skippedPages;
       if (extent === 'rest' && this.#remainingPages > 0) return this.#track(pages, extent, done);
-      done(succeeded(pages));
+      this.#filter(pages, done);
     });
   }
 }

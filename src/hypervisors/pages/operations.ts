@@ -8,6 +8,7 @@ import {
   removeEqualPages,
   removeIntactPages,
   scanDigests,
+  watchWrites,
 } from '../../native.ts';
 import type { PageOperations } from '../../ports/memory-process.ts';
 import { completeFromPromise } from '../../util/promised.ts';
@@ -24,6 +25,7 @@ export const nativePageOperations: PageOperations = {
     completeFromPromise(() => scanDigests({ region }, firstPage, pageCount, key), done),
   removeIntactPages: (region, table, pages, key, done) =>
     completeFromPromise(() => removeIntactPages(region, table, pages, key), done),
+  watchWrites,
   hashPages,
   removeEqualPages,
 };

@@ -5,6 +5,7 @@
  */
 
 import type {
+  GuestWrites,
   OutgoingOptions,
   RoundReport,
   SentPages,
@@ -18,6 +19,7 @@ import {
   PAGE_HASH_KEY_BYTES,
   type PageSet,
   type Region,
+  type RegionWriteWatch,
 } from '../../ports/memory.ts';
 import type { PageOperations } from '../../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../../ports/transport.ts';
@@ -66,6 +68,7 @@ interface Round {
 
 export class PageRounds implements SentPages {
   readonly pageHashKey: Uint8Array;
+  readonly writes: GuestWrites | undefined;
   readonly #digestKey: DigestKey;
   readonly #host: PageOperations;
   readonly #memory: DirtyTrackedMemory;
@@ -74,6 +77,8 @@ export class PageRounds implements SentPages {
   readonly #sender: PageSender;
   readonly #onFailure: (error: DwcpError) => void;
   #round: Round | null = null;
+  /** Null until the first sample. */
+  #writeWatch: RegionWriteWatch | null = null;
   #dirtyBytesPerSec = 0;
   #firstRoundSlices: FirstRoundSlices | null = null;
   #pauseRequestedAtUs = 0;
@@ -95,6 +100,21 @@ export class PageRounds implements SentPages {
     this.#onFailure = onFailure;
     this.#drains = new DiskDrains(memory.disks, host);
     this.#dirtyPages = host.createPageSet(region.sizeBytes / PAGE_BYTES);
+    const { watchWrites } = host;
+    this.writes = watchWrites && {
+      sample: (done) => {
+        if (this.#isClosed) return host.later(() => done(failed(this.aborted())));
+        this.#writeWatch ??= watchWrites(region);
+        this.#writeWatch.sample(done);
+      },
+      deferHotPages: () => {
+        const watch = this.#writeWatch;
+        assert(watch !== null, 'hot pages are deferred only after a sample');
+        this.#firstRoundSlices?.filterWith((pages, done) =>
+          watch.removeHotPages(pages, this.#dirtyPages, this.#failIfClosed(done)),
+        );
+      },
+    };
     try {
       this.#sender = link.sendPages(
         { transferId, epoch, digestKey, profile, region, isZeroCopy: true },
@@ -193,6 +213,7 @@ export class PageRounds implements SentPages {
   #closeAndStopTracking(): void {
     this.#isClosed = true;
     this.#sender.close();
+    this.#writeWatch?.close();
     this.#memory.tracker.stop?.();
     this.#memory.region.close();
   }

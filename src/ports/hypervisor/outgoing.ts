@@ -2,7 +2,7 @@
 
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { DiskDescription } from '../guest-description.ts';
-import type { DigestKey, Digests } from '../memory.ts';
+import type { DigestKey, Digests, WriteSample } from '../memory.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 import type {
   BulkLink,
@@ -21,6 +21,7 @@ import type {
 
 export interface OutgoingMigration {
   readonly pages?: SentPages | undefined;
+  readonly writes?: GuestWrites | undefined;
   readonly stream?: StreamedMemory | undefined;
   readonly returnPath?: ReturnPathSource | undefined;
   readonly postcopy?: PostcopySource;
@@ -59,6 +60,14 @@ export interface OutgoingMigration {
   destroySource(done: Completion<void>): void;
   /** Called when the node stops: closes the agent's handles, and leaves the VM as a crash would. */
   detach(): void;
+}
+
+/** dwcp can read the RAM of the running VM. */
+export interface GuestWrites {
+  /** As `RegionWriteWatch.sample`. Fails if this VM's RAM turns out to be unreadable. */
+  sample(done: Completion<WriteSample>): void;
+  /** Leaves the pages that the guest keeps rewriting out of the first round. Follows a sample. */
+  deferHotPages(): void;
 }
 
 /** dwcp itself chooses the pages to send. `digests` may then also be called while the VM runs. */

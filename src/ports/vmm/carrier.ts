@@ -1,5 +1,6 @@
 /** Carries QEMU's migration stream to the other host. */
 import type { DwcpError } from '../../util/errors.ts';
+import type { GuestWrites } from '../hypervisor/outgoing.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 import type {
   BulkLink,
@@ -23,6 +24,7 @@ export interface CarrierCounters {
 export interface MigrationStreamCarrier {
   /** True once the stream's first records have shown that its pages can be sent separately. */
   readonly isParsed?: boolean;
+  readonly writes?: GuestWrites;
   counters(): CarrierCounters;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;

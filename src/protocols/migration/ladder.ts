@@ -25,6 +25,7 @@ import {
 } from './convergence.ts';
 import { type DirtyBytesTrend, DirtyTrendTracker } from './dirty-trend.ts';
 import { type ThrottleAdvice, ThrottlePolicy } from './throttle.ts';
+import type { MeasuredWrites } from './write-load.ts';
 
 export interface LadderOptions {
   /** The downtime allowed at the start. */
@@ -58,6 +59,7 @@ export type RoundMeasurements = Omit<
   readonly dataBytes?: number | undefined;
   /** What the link carried; default `sentBytes`. */
   readonly wireBytes?: number | undefined;
+  readonly writes?: MeasuredWrites | undefined;
 };
 
 export type LadderDecision = {
@@ -125,7 +127,7 @@ export class ConvergenceLadder {
 
   decideAfterRound(measured: RoundMeasurements): LadderDecision {
     const isThrottled = this.throttle.percent > 0;
-    this.#throttledRounds = isThrottled ? this.#throttledRounds + 1 : 0;
+    if (isThrottled) this.#throttledRounds += 1;
     // A throttle gets rounds of its own, and spends none of them on shortening the downtime.
     const whileThrottled = isThrottled && { round: this.#throttledRounds, needsOnlyToFit: true };
     const round = { ...this.#withLinkRate(measured), ...whileThrottled };
@@ -141,7 +143,7 @@ export class ConvergenceLadder {
       action === 'stalled'
         ? this.#escalate(decision, () => this.#decide(round, trend))
         : { action, reason, etaMs };
-    if (!this.throttle.canTighten) return withoutThrottle();
+    if (!this.throttle.canTighten && !isThrottled) return withoutThrottle();
     const { scanMs, predictedDowntimeMs } = decision;
     const isScanOverLimit = scanMs > limitMs;
     const advice = this.throttle.advise({
@@ -151,24 +153,26 @@ export class ConvergenceLadder {
       wireBytes: measured.wireBytes ?? measured.sentBytes,
       excess:
         (predictedDowntimeMs - scanMs) / Math.max(1, limitMs - (isScanOverLimit ? 0 : scanMs)),
+      limitMs,
       isStalled: action === 'stalled',
     });
     if (
       action === 'stopAndCopy' ||
       fits ||
+      (advice.percent === null && !this.throttle.canTighten) ||
       (isScanOverLimit && this.#isScanTheBottleneck(decision))
     )
       return withoutThrottle();
     return this.#follow(advice, decision, withoutThrottle);
   }
 
-  /** Takes every measure that does not slow the VM at once, and throttles if none could be taken. */
+  /** Takes every measure that does not slow the VM at once, and lets it work before a throttle. */
   #follow(
     advice: ThrottleAdvice,
     decision: ConvergenceDecision,
     withoutThrottle: () => LadderDecision,
   ): LadderDecision {
-    const { isDoubtful, percent } = advice;
+    const { isDoubtful, isPredicted, percent } = advice;
     const help = isDoubtful ? this.#remainingMeasures.shift() : undefined;
     if (help !== undefined) {
       return this.#ask(help, decision, (isTaken) => {
@@ -176,7 +180,13 @@ export class ConvergenceLadder {
         this.#excusedStalls += 1;
         // Repeated pages travel cheaply only from the second encoded round on.
         if (help.type === 'compress') this.throttle.forgetRounds();
-        return this.#follow({ isDoubtful, percent: null }, decision, withoutThrottle);
+        // A prediction takes the best rate of the link, whose streams have been tuned all along.
+        const mayWait = help.type === 'compress' || !isPredicted;
+        return this.#follow(
+          { ...advice, ...(mayWait && { percent: null }) },
+          decision,
+          withoutThrottle,
+        );
       });
     }
     if (percent === null)
@@ -222,6 +232,7 @@ export class ConvergenceLadder {
   /** Forgets how earlier rounds developed, because the VM has written for a while without one. */
   forgetRounds(): void {
     this.#trend = new DirtyTrendTracker();
+    this.#throttledRounds = 0;
     this.throttle.forgetRounds();
   }
 
@@ -374,6 +385,6 @@ function describeConvergenceMeasure(help: ConvergenceRemedy): string {
     case 'streams':
       return 'more streams';
     case 'throttle':
-      return `throttle the vCPUs by ${help.percent} %`;
+      return help.percent === 0 ? 'lift the throttle' : `throttle the vCPUs by ${help.percent} %`;
   }
 }

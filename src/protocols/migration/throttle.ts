@@ -1,11 +1,12 @@
 /**
  * Decides whether a VM must be throttled, and by how much.
  *
- * A first round only raises doubts, because it does not show what a repeated page costs. The proof
+ * A sample of the guest's writes predicts that after any round, also the first. Otherwise the proof
  * is a round that neither left fewer dirty bytes nor took less time than the one before, while the
  * link ran as before.
  */
 import { PRECOPY_ROUNDS_MAX } from './convergence.ts';
+import { isNextRoundFutile, type MeasuredWrites, peakLoad, recentLoad } from './write-load.ts';
 
 export interface RoundCost {
   readonly round: number;
@@ -16,6 +17,8 @@ export interface RoundCost {
   readonly remainingBytes: number;
   /** The time to send `remainingBytes`, divided by the time that the downtime limit allows. */
   readonly excess: number;
+  readonly limitMs: number;
+  readonly writes?: MeasuredWrites | undefined;
   /** Several rounds have not beaten the best one. */
   readonly isStalled: boolean;
 }
@@ -23,6 +26,8 @@ export interface RoundCost {
 export interface ThrottleAdvice {
   /** The VM may not converge, so whatever does not slow it is worth trying. */
   readonly isDoubtful: boolean;
+  /** The guest's sampled writes call for `percent`, whatever the rounds have shown. */
+  readonly isPredicted?: boolean;
   /** The throttle for the next round; null if it stays as it is. */
   readonly percent: number | null;
 }
@@ -31,11 +36,16 @@ export interface ThrottleAdvice {
 const CONCLUSIVE_ROUND_US = 1_000_000;
 /** Two rounds whose rates on the wire differ by more than this factor saw a link that changed. */
 const STEADY_LINK_FACTOR = 1.15;
-/**
- * A throttled round should leave this share of what it began with. A weaker throttle lasts so much
- * longer that the guest loses more work.
- */
-const TARGET_DIRTY_RATIO = 0.4;
+/** A throttled round should leave at most this share of what it began with. */
+const TARGET_DIRTY_RATIO = 0.5;
+/** A weaker throttle lasts so much longer that the guest loses more work. This much is accepted. */
+const LOST_WORK_FACTOR = 1.1;
+/** A throttle that works is changed only if the guest's speed should change by this factor. */
+const ADJUSTMENT_FACTOR_MIN = 2;
+/** A sampled load below this shows that the throttle is strong enough. */
+const CALM_LOAD_MAX = 0.1;
+/** A guest whose load comes and goes could otherwise keep its migration from ever ending. */
+const EASINGS_MAX = 3;
 /** A throttle is tightened after a round that left more than this share. */
 const TOLERATED_DIRTY_RATIO = 0.7;
 /** Dirty bytes that are this close to their peak say no more about the guest's write rate. */
@@ -47,6 +57,7 @@ export class ThrottlePolicy {
   #isRuledOut = false;
   #previous: (RoundCost & { readonly hasFailed: boolean }) | null = null;
   #peakRemainingBytes = 0;
+  #easings = 0;
 
   constructor(percentMax: number) {
     this.#percentMax = percentMax;
@@ -68,25 +79,60 @@ export class ThrottlePolicy {
     // If only the changed parts of pages travel, rounds get shorter before they get smaller.
     const timeRatio = cost.elapsedUs / (previous?.elapsedUs ?? Number.POSITIVE_INFINITY);
     const hasFailed = !fitsInTime(cost, Math.min(dirtyRatio, timeRatio));
-    const isLong = cost.elapsedUs >= CONCLUSIVE_ROUND_US;
-    const isProven =
-      previous !== null && isSameRate(previous, cost)
-        ? hasFailed && (isLong || cost.isStalled)
-        : hasFailed && cost.isStalled && previous?.hasFailed === true;
-    const mustTighten =
+    const advice =
       this.#percent === 0
-        ? isProven || cost.round >= PRECOPY_ROUNDS_MAX
-        : cost.isStalled || dirtyRatio > TOLERATED_DIRTY_RATIO;
-    const load = Math.max(dirtyRatio, TOLERATED_DIRTY_RATIO) * this.#writesPerDirtyPage(cost);
+        ? this.#adviseAtFullSpeed(cost, dirtyRatio, hasFailed)
+        : this.#adviseWhileThrottled(cost, dirtyRatio);
     this.#previous = { ...cost, hasFailed };
     this.#peakRemainingBytes = Math.max(this.#peakRemainingBytes, cost.remainingBytes);
-    return {
-      isDoubtful: mustTighten || (isLong && !fitsInTime(cost, dirtyRatio)),
-      percent: mustTighten ? this.#percentFor(load) : null,
-    };
+    return advice;
+  }
+
+  #adviseAtFullSpeed(cost: RoundCost, dirtyRatio: number, hasFailed: boolean): ThrottleAdvice {
+    const previous = this.#previous;
+    const { elapsedUs, limitMs, isStalled } = cost;
+    const linkBytesPerSec = Math.max(
+      cost.writes?.linkBytesPerSec ?? 0,
+      (cost.wireBytes / elapsedUs) * 1e6,
+    );
+    const writes = cost.writes && { ...cost.writes, linkBytesPerSec };
+    const isLong = elapsedUs >= CONCLUSIVE_ROUND_US;
+    const isPredicted =
+      isLong && writes !== undefined && isNextRoundFutile(writes, elapsedUs, limitMs * 1000);
+    const isProven =
+      previous !== null && isSameRate(previous, cost)
+        ? hasFailed && (isLong || isStalled)
+        : hasFailed && isStalled && previous?.hasFailed === true;
+    if (!isPredicted && !isProven && cost.round < PRECOPY_ROUNDS_MAX)
+      return { isDoubtful: isLong && !fitsInTime(cost, dirtyRatio), percent: null };
+    const roundLoad = isPredicted
+      ? 0
+      : this.#loadOf(cost, Math.max(dirtyRatio, TOLERATED_DIRTY_RATIO));
+    const load = Math.max(roundLoad, writes === undefined ? 0 : peakLoad(writes));
+    return { isDoubtful: true, isPredicted, percent: this.#percentFor(load) };
+  }
+
+  #adviseWhileThrottled(cost: RoundCost, dirtyRatio: number): ThrottleAdvice {
+    const isTooWeak = cost.isStalled || dirtyRatio > TOLERATED_DIRTY_RATIO;
+    const ratio = isTooWeak ? Math.max(dirtyRatio, TOLERATED_DIRTY_RATIO) : dirtyRatio;
+    const percent = this.#percentFor(this.#loadOf(cost, ratio));
+    const speedFactor = (100 - percent) / (100 - this.#percent);
+    const isLong = cost.elapsedUs >= CONCLUSIVE_ROUND_US;
+    // In QEMU's stream a round begins before its throttle, and leaves the pages of that moment too.
+    const isCalm =
+      isLong &&
+      cost.writes !== undefined &&
+      recentLoad(cost.writes, cost.elapsedUs / 2) < CALM_LOAD_MAX;
+    const mayTighten = isTooWeak || (isLong && speedFactor <= 1 / ADJUSTMENT_FACTOR_MIN);
+    if (speedFactor < 1 && mayTighten && (cost.isStalled || !isCalm))
+      return { isDoubtful: true, percent };
+    const isTooStrong = isLong && (percent === 0 || speedFactor >= ADJUSTMENT_FACTOR_MIN);
+    const mayEase = isTooStrong && this.#easings < EASINGS_MAX;
+    return { isDoubtful: false, percent: mayEase ? percent : null };
   }
 
   onApplied(percent: number): void {
+    if (percent < this.#percent) this.#easings += 1;
     this.#percent = percent;
   }
 
@@ -104,9 +150,20 @@ export class ThrottlePolicy {
     this.#isRuledOut = false;
   }
 
+  /**
+   * At the share `speed` of its normal speed, a guest loses (1 - speed) / (1 - speed * load) times
+   * the work that a pause for the next round would cost it. This picks the highest speed at which
+   * that stays within `LOST_WORK_FACTOR`, and at which rounds shrink briskly.
+   */
   #percentFor(load: number): number {
-    const speedPercent = ((100 - this.#percent) * TARGET_DIRTY_RATIO) / load;
-    return Math.min(this.#percentMax, 100 - Math.floor(speedPercent));
+    const forLostWork = (LOST_WORK_FACTOR - 1) / Math.max(0, LOST_WORK_FACTOR * load - 1);
+    const speed = Math.min(1, TARGET_DIRTY_RATIO / load, forLostWork);
+    return Math.min(this.#percentMax, 100 - Math.floor(100 * speed));
+  }
+
+  /** The guest's load at full speed, judged by a round that left `dirtyRatio` of what it sent. */
+  #loadOf(cost: RoundCost, dirtyRatio: number): number {
+    return (dirtyRatio * this.#writesPerDirtyPage(cost)) / (1 - this.#percent / 100);
   }
 
   /**

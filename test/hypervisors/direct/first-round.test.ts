@@ -3,10 +3,14 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { FirstRoundSlices } from '../../../src/hypervisors/pages/first-round.ts';
+import { nativePageOperations as host } from '../../../src/hypervisors/pages/operations.ts';
+import { PageRounds, type PageRoundsOptions } from '../../../src/hypervisors/pages/rounds.ts';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet } from '../../../src/native.ts';
+import type { PageSet } from '../../../src/ports/memory.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { scanned } from '../../util/scanned.ts';
+import { until } from '../../util/until.ts';
 import { startRamHolder } from './ram-holder.ts';
 
 const SLICE = 512;
@@ -82,6 +86,38 @@ test(
     await next();
     await next();
     assert.deepEqual(await scan(), [SLICE + 7, SLICE + 9]);
+  },
+);
+
+test(
+  'a page that is rewritten before its slice is sent goes in the second round',
+  ROOT,
+  async (t) => {
+    const holder = await startRamHolder(t, 1, PAGES);
+    await holder.do('write', 0, PAGES);
+    const batches: (readonly number[])[] = [];
+    let acknowledge = (): void => {};
+    const sendPages = (_: unknown, onEvent: (event: object) => void) => {
+      acknowledge = () => onEvent({ type: 'batchAcked' });
+      return { send: (pages: PageSet) => batches.push(pages.firstPages(PAGES)), close: () => {} };
+    };
+    const memory = { guestName: 'vm', host, ...trackRam(holder.pid, holder.files) };
+    const rounds = new PageRounds(memory, { link: { sendPages } } as unknown as PageRoundsOptions);
+    t.after(() => rounds.close());
+    await toPromise((done) => rounds.writes?.sample(done));
+    const firstRound = toPromise((done) => rounds.round(done));
+    rounds.writes?.deferHotPages();
+    await until(() => batches.length === 2, 'two slices are on their way');
+    await holder.do('write', PAGES - 2, 2);
+    for (let acknowledged = 0; acknowledged < PAGES / SLICE; acknowledged += 1) {
+      await until(() => batches.length > acknowledged, 'the next slice is on its way');
+      acknowledge();
+    }
+    await firstRound;
+    assert.equal(batches.splice(0).flat().length, PAGES - 2);
+    rounds.round(() => {});
+    await until(() => batches.length === 1, 'the second round is on its way');
+    assert.deepEqual(batches, [[PAGES - 2, PAGES - 1]]);
   },
 );
 

@@ -69,6 +69,7 @@ export interface PipelineOptions {
   readonly ramPages: number;
   readonly ramBlocks?: readonly string[];
   readonly rescannedBlocks?: readonly RamBlock[];
+  readonly ramAddress?: bigint;
   readonly encodes?: boolean;
 }
 
@@ -78,7 +79,7 @@ export async function openPipeline(
   qemu: FakeQemu,
   options: PipelineOptions,
 ): Promise<Destination & { carrier: PageCarrier; stream: Socket }> {
-  const { ramPages, ramBlocks, rescannedBlocks, encodes = false } = options;
+  const { ramPages, ramBlocks, rescannedBlocks, ramAddress, encodes = false } = options;
   const pair = await pairUp({ streams: 2 });
   if (encodes) pair.source.setCodecPolicy({ kind: 'adaptive' });
   const { feeder, events } = openFeeder(t, qemu, ramPages, pair.target, ramBlocks);
@@ -94,7 +95,7 @@ export async function openPipeline(
       onWritten: () => events.push('written'),
       onFailure: ({ message }) => events.push(message),
     },
-    { pid: process.pid, memoryBytes: ramPages * PAGE_BYTES },
+    { pid: process.pid, memoryBytes: ramPages * PAGE_BYTES, ramAddress },
     DIGEST_KEY,
   );
   t.after(() => carrier.close());

@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { writeSync } from 'node:fs';
+import { readFileSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { digestPages } from '../../../src/native.ts';
 import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
 import { openPipeline } from './ends.ts';
@@ -108,6 +109,35 @@ test('pages that QEMU sends again with small changes travel as deltas', async (t
   assertSameRam(qemu.loader, wanted);
   const { rawPages, deltaPages } = carrier.counters().pages ?? assert.fail();
   assert.deepEqual([rawPages, deltaPages], [pages, pages]);
+});
+
+test('hot pages are left out of a pass, and read from the VM unless QEMU sends them again', async (t) => {
+  const [pages, firstHotPage, hotPages] = [3072, 1200, 200];
+  const recordsOf = (first: number, count: number, content: Buffer): Buffer[] =>
+    Array.from({ length: count }, (_, at) => record('ram', first + at, content));
+  const firstPass = recordsOf(0, pages, randomBytes(PAGE_BYTES));
+  const source = new Loader(t).push(streamOf({ ram: pages }, firstPass));
+  const ramAddress = addressOfBlock((source.blocks.get('ram') ?? assert.fail()).fd);
+  const rewritten = recordsOf(firstHotPage, hotPages, randomBytes(PAGE_BYTES));
+  const secondPass = recordsOf(firstHotPage, hotPages / 2, randomBytes(PAGE_BYTES));
+  const wanted = new Loader(t).push(streamOf({ ram: pages }, [...firstPass, ...secondPass]));
+  firstPass.splice(firstHotPage, hotPages, ...rewritten);
+
+  const qemu = startFakeQemu(t, { isPaused: true });
+  const { stream, events, carrier } = await openPipeline(t, qemu, { ramPages: pages, ramAddress });
+  await toPromise((done) => carrier.sample(done));
+  carrier.deferHotPages();
+  const readBytes = (): number => Number(/\d+/.exec(readFileSync('/proc/self/io', 'utf8')));
+  const readBefore = readBytes();
+  const head = headOf({ ram: pages });
+  stream.write(Buffer.concat([head, partOf(firstPass)]));
+  await until(() => readBytes() - readBefore > 2 ** 23, 'the relay has looked ahead');
+  (await qemu.socket).resume();
+  stream.write(streamOf({ ram: pages }, secondPass).subarray(head.length));
+  await until(() => qemu.loader.devices.equals(DEVICES) || events.length > 0, 'it is loaded');
+  assert.deepEqual(events, []);
+  assertSameRam(qemu.loader, wanted);
+  assert.equal(carrier.counters().pages?.rawPages, pages);
 });
 
 test('a rescan sends the pages that changed after QEMU sent them, and no others', async (t) => {

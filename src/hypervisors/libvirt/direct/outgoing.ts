@@ -111,6 +111,10 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     return this.#deviceStateMigration;
   }
 
+  get writes(): OutgoingMigration['writes'] {
+    return this.pages.writes;
+  }
+
   round(done: Completion<RoundReport>): void {
     this.pages.round(this.#failIfRamTruncated(done));
   }

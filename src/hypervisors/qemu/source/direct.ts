@@ -86,6 +86,10 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#guard = vm.process.guardIgnoreShared?.();
   }
 
+  get writes(): OutgoingMigration['writes'] {
+    return this.pages.writes;
+  }
+
   round(done: Completion<RoundReport>): void {
     this.pages.round(this.#failIfRamTruncated(done));
   }

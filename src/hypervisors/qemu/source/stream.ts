@@ -34,6 +34,7 @@ import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
   readonly stream: StreamedMemory;
+  readonly writes: OutgoingMigration['writes'];
   readonly returnPath: ReturnPathSource = this;
   readonly postcopy: PostcopySource = this;
   readonly mayMissWrites: boolean;
@@ -55,6 +56,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#dependencies = dependencies;
     this.#digests = digests;
     this.#streamCarrier = this.#openCarrier(route);
+    this.writes = this.#streamCarrier.writes;
     const stateMachineOptions = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, stateMachineOptions);
     this.#runner = new SourceRunner(dependencies, this.#machine, (effect) => this.#perform(effect));

@@ -49,6 +49,7 @@ export interface OutgoingWithDisksDependencies {
 
 export class OutgoingWithDisks implements OutgoingMigration {
   readonly pages: OutgoingMigration['pages'];
+  readonly writes: OutgoingMigration['writes'];
   readonly stream: OutgoingMigration['stream'];
   readonly returnPath: OutgoingMigration['returnPath'];
   readonly #dependencies: OutgoingWithDisksDependencies;
@@ -68,6 +69,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const { memory, senders, description, options, process, clock } = dependencies;
     this.#dependencies = dependencies;
     this.pages = memory.pages;
+    this.writes = memory.writes;
     this.stream = memory.stream;
     this.returnPath = memory.returnPath;
     this.#totalMemoryBytes = options.memoryBytes ?? description.memoryBytes;

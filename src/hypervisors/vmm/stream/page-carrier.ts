@@ -9,8 +9,10 @@ import {
   openProcessRam,
   openQemuSource,
   type QemuSourceEvent,
+  watchWrites,
 } from '../../../native.ts';
-import type { DigestKey } from '../../../ports/memory.ts';
+import type { GuestWrites } from '../../../ports/hypervisor.ts';
+import type { DigestKey, RegionWriteWatch, WriteSample } from '../../../ports/memory.ts';
 import type { ByteSender, PageSender } from '../../../ports/transport.ts';
 import type {
   CarrierCounters,
@@ -19,7 +21,7 @@ import type {
 } from '../../../ports/vmm/carrier.ts';
 import { missedWritesError } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -32,9 +34,12 @@ const SPLIT_RAM_BLOCK_BYTES_MIN = 16 * 2 ** 20;
 interface SourceQemu {
   readonly pid: number;
   readonly memoryBytes: number;
+  /** Where its RAM begins. By default, the private mapping of that size is looked for. */
+  readonly ramAddress?: bigint | undefined;
 }
 
 export class PageCarrier implements MigrationStreamCarrier {
+  readonly writes: GuestWrites = this;
   readonly #options: CarrierOptions;
   readonly #qemu: SourceQemu;
   readonly #digestKey: DigestKey;
@@ -42,6 +47,8 @@ export class PageCarrier implements MigrationStreamCarrier {
   readonly #streamSplitter: NativeQemuSource;
   /** Null until QEMU has listed its RAM blocks, and if its stream cannot be parsed. */
   #pageSender: PageSender | null = null;
+  /** Null until the first sample. */
+  #watched: { readonly ram: NativeRegion; readonly watch: RegionWriteWatch } | null = null;
   #onDrained: (() => void) | null = null;
   #isClosed = false;
 
@@ -103,12 +110,27 @@ export class PageCarrier implements MigrationStreamCarrier {
     this.#streamSplitter.readToEnd();
   }
 
+  sample(done: Completion<WriteSample>): void {
+    if (this.#watched !== null) return this.#watched.watch.sample(done);
+    completeFromPromise(
+      () => this.#watchPrivateRam(),
+      (watch) => (watch.ok ? watch.value.sample(done) : done(failed(watch.error))),
+    );
+  }
+
+  deferHotPages(): void {
+    if (this.#watched !== null && !this.#isClosed)
+      this.#streamSplitter.deferHotPages(this.#watched.ram);
+  }
+
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#streamSplitter.close();
     this.#controlStream.close();
     this.#pageSender?.close();
+    this.#watched?.watch.close();
+    this.#watched?.ram.close();
   }
 
   #onSourceEvent(event: QemuSourceEvent): void {
@@ -157,9 +179,19 @@ export class PageCarrier implements MigrationStreamCarrier {
    * a file is left out: reading would fill the holes by which verification knows a balloon's pages.
    */
   async #openPrivateRam(): Promise<NativeRegion | null> {
-    const { pid, memoryBytes } = this.#qemu;
-    const address = await privateRamAddress(pid, memoryBytes);
+    const { pid, memoryBytes, ramAddress } = this.#qemu;
+    const address = ramAddress ?? (await privateRamAddress(pid, memoryBytes));
     return address === null ? null : openProcessRam(pid, address, memoryBytes);
+  }
+
+  async #watchPrivateRam(): Promise<RegionWriteWatch> {
+    const ram = await this.#openPrivateRam();
+    if (ram === null || this.#isClosed) {
+      ram?.close();
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', "the VM's RAM is not one private mapping");
+    }
+    this.#watched = { ram, watch: watchWrites(ram) };
+    return this.#watched.watch;
   }
 
   #reportFailure(error: DwcpError): void {

@@ -185,6 +185,7 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
     round: state.round - (state.roundOfEarlyComparison ?? hold?.roundCountAtSeriesStart ?? 0),
     ...rate,
     wireBytes: input.wireBytes,
+    writes: input.writes,
     scanMs: Math.floor(scanUs / 1000),
     remainingBytes,
     dirtyBytesPerSec,

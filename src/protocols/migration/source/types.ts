@@ -13,6 +13,7 @@ import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { ConvergenceRemedy } from '../ladder.ts';
 import type { CommonEffect, CommonInput, FreezeRecord, MigrationParameters } from '../types.ts';
+import type { MeasuredWrites } from '../write-load.ts';
 
 export type SourcePhase =
   | 'idle'
@@ -133,6 +134,7 @@ export interface RoundRates {
   readonly dataBytes?: number | undefined;
   /** What the round put on the wire. */
   readonly wireBytes?: number | undefined;
+  readonly writes?: MeasuredWrites | undefined;
 }
 
 export type SourceInput =
