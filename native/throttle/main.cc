@@ -8,6 +8,8 @@
 // Neither can it resume a VM that is frozen for switchover, as SIGCONT would.
 #include <fcntl.h>
 #include <poll.h>
+#include <sched.h>
+#include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -107,7 +109,16 @@ class Lease {
   int percent_ = 0;
 };
 
+// At 99 % a run lasts 0.2 ms, so waking even a little late would multiply the VM's share. An agent
+// that may not use real-time priority gets only the precise timer.
+void WakePromptly() {
+  const sched_param lowest{1};
+  sched_setscheduler(0, SCHED_FIFO, &lowest);
+  prctl(PR_SET_TIMERSLACK, 1);
+}
+
 int Throttle(Vcpus vcpus, Lease lease) {
+  WakePromptly();
   bool has_reported = false;
   while (const int percent = lease.Percent()) {
     const Clock::time_point began = Clock::now();
