@@ -60,6 +60,19 @@ describe('the convergence decision', () => {
     assert.equal(last.action, 'stopAndCopy');
   });
 
+  it('leaves a margin below the limit while rounds shrink, even for a throttled VM', () => {
+    const actionAfter = (...left: number[]) =>
+      decideConvergence(
+        input(
+          left.map((each) => each * MB),
+          { needsOnlyToFit: true },
+        ),
+      ).action;
+    assert.equal(actionAfter(400, 280), 'round');
+    assert.equal(actionAfter(400, 140), 'stopAndCopy');
+    assert.equal(actionAfter(290, 280), 'stopAndCopy');
+  });
+
   it('skips an extra round if the remainder takes less than half the time of an empty round', () => {
     const left = [80 * MB, 20 * MB];
     assert.equal(decideConvergence(input(left, { emptyRoundMs: 5 })).action, 'round');

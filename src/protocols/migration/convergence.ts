@@ -77,6 +77,11 @@ const NEGLIGIBLE_DOWNTIME_MS = 8;
  */
 const NEGLIGIBLE_SHARE_OF_EMPTY_ROUND = 0.5;
 const NEGLIGIBLE_SHARE_OF_MAX_DOWNTIME = 0.1;
+/**
+ * A prediction leaves out the switchover's own steps, and what the guest writes until it is paused.
+ * So rounds that still shrink go on until this much of the limit is spare, or half of it.
+ */
+const SPARE_DOWNTIME_MS = 150;
 /** After this many rounds, stop trying to reduce a downtime that already meets the limit. */
 const ROUNDS_MAX_ONCE_CONVERGED = 6;
 
@@ -106,7 +111,14 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
       dirtyBytesPerSec / rate < EXTRA_ROUND_DIRTY_RATIO_MAX &&
       !trend.hasFailedToShrink &&
       input.round < ROUNDS_MAX_ONCE_CONVERGED;
-    if (wantsShorterDowntime && isRoundWorthwhile) {
+    const spareMs = maxDowntimeMs - predictedDowntimeMs;
+    const needsMargin =
+      spareMs < Math.min(SPARE_DOWNTIME_MS, sendingMs) &&
+      sendingMs > NEGLIGIBLE_DOWNTIME_MS &&
+      dirtyBytesPerSec < rate &&
+      !trend.hasFailedToShrink &&
+      input.round < PRECOPY_ROUNDS_MAX;
+    if (needsMargin || (wantsShorterDowntime && isRoundWorthwhile)) {
       return decision(
         'round',
         `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${ratesText})`,
