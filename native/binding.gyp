@@ -21,6 +21,8 @@
         # codec
         'binding/codec_binding.cc',
         'codec/byte_codec.cc',
+        'codec/chain.cc',
+        'codec/chain_pool.cc',
         'codec/chooser.cc',
         'codec/delta.cc',
         'codec/entropy.cc',
@@ -29,6 +31,7 @@
         'codec/page_history.cc',
         'codec/payload_codec.cc',
         'codec/records.cc',
+        'codec/relative_pointers.cc',
         # cache
         'binding/cache_wrap.cc',
         'binding/fingerprint_sample.cc',
@@ -77,6 +80,7 @@
         'engine/io_loop.cc',
         'engine/link.cc',
         'engine/local_socket.cc',
+        'engine/transfer/chained_chunks.cc',
         'engine/transfer/page_receiver.cc',
         'engine/transfer/page_sender.cc',
         'engine/transfer/sent_references.cc',

@@ -130,6 +130,13 @@ const runs = [
     args: (time) => fuzzing(time, 40000),
   },
   {
+    name: 'chain_fuzz',
+    sanitize: 'fuzzer,address,undefined',
+    files: ['native/fuzz/chain_fuzz.cc', 'native/engine/frame.cc', ...codec, ...memory],
+    seconds: 10,
+    args: (time) => fuzzing(time, 2000),
+  },
+  {
     name: 'delta_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/delta_fuzz.cc', 'native/codec/delta.cc', ...memory],

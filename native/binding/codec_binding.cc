@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "binding/codec_policy.h"
+#include "codec/chain_pool.h"
 #include "codec/chooser.h"
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
@@ -50,31 +51,20 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   }
   Napi::Value Next(const Napi::CallbackInfo& info) {
     if (info[0].IsBoolean()) chooser_.AdjustBias(info[0].ToBoolean());
-    const CodecTrial trial =
-        info[1].IsNumber() ? chooser_.Next(ToUint64(info[1])) : chooser_.Next();
-    Napi::Object out = ChoiceObject(info.Env(), trial.choice);
-    const bool has_rival = trial.rival.codec != Codec::kNone;
-    out.Set("rival", has_rival ? ChoiceObject(info.Env(), trial.rival) : info.Env().Null());
-    return out;
+    return ChoiceObject(info.Env(),
+                        info[1].IsNumber() ? chooser_.Next(ToUint64(info[1])) : chooser_.Next());
   }
   Napi::Value Best(const Napi::CallbackInfo& info) {
     return ChoiceObject(info.Env(), chooser_.Best());
   }
-  // JavaScript method encoded(rawBytes, elapsedUs, chosen, rival): reports the cost of compressing
-  // one chunk. `chosen` describes the codec that was used, and `rival` (or null) a second codec
-  // that was tried on the same bytes. Each is {codec, level, encodedBytes, cpuUs}.
+  // JavaScript method encoded(rawBytes, elapsedUs, {codec, level, encodedBytes, cpuUs}).
   void Encoded(const Napi::CallbackInfo& info) {
-    const uint64_t raw_bytes = ToUint64(info[0]);
-    const auto read = [raw_bytes](const Napi::Value& value, CodecChoice* choice) -> CodecCost {
-      if (!value.IsObject()) return {};
-      const auto run = value.As<Napi::Object>();
-      *choice = {CodecFrom(run.Get("codec")), run.Get("level").As<Napi::Number>().Int32Value()};
-      return {raw_bytes, ToUint64(run.Get("encodedBytes")), ToUint64(run.Get("cpuUs"))};
-    };
-    CodecTrial trial;
-    const CodecCost cost = read(info[2], &trial.choice);
-    const CodecCost rival_cost = read(info[3], &trial.rival);
-    chooser_.Encoded(trial, cost, rival_cost, ToUint64(info[1]));
+    const auto run = info[2].As<Napi::Object>();
+    const CodecChoice choice{CodecFrom(run.Get("codec")),
+                             run.Get("level").As<Napi::Number>().Int32Value()};
+    const CodecCost cost{ToUint64(info[0]), ToUint64(run.Get("encodedBytes")),
+                         ToUint64(run.Get("cpuUs"))};
+    chooser_.Encoded(choice, cost, ToUint64(info[1]));
   }
   // JavaScript method acknowledged(bytes, elapsedUs, starved): reports how many bytes the peer
   // acknowledged in an interval. `starved` means that the link could have carried more.
@@ -113,33 +103,39 @@ Napi::Value EncodeSample(const Napi::CallbackInfo& info) {
   if (wire_rate > 0) chooser.Acknowledged(wire_rate, 1000000, false);
   PageEncoder encoder;
   PageDecoder decoder;
+  ChainPool chains;
+  ChainDecoder chain_decoders[kChainsMax];
   std::vector<MapEntry> map(kMapEntriesMax);
   std::vector<uint8_t> out(chunk_bytes);
   const uint64_t count = bytes.ByteLength() / kPageBytes;
   EncodedPages sum;
   uint64_t wire_bytes = 0, chunks = 0, encode_us = 0, decode_us = 0, compressed = 0, raw = 0;
   for (uint64_t page = 0; page < count; chunks++) {
-    const CodecTrial trial = chooser.Next();
+    CodecChoice choice = chooser.Next();
+    ChainEncoder* chain = chains.Lend(&choice);
     const uint64_t start_us = ThreadUs();
     encoder.Begin(map.data(), chunk_bytes, {});
     for (; page < count && !encoder.full(); page++) {
       encoder.Add(page, bytes.Data() + page * kPageBytes);
     }
-    const EncodedPages built = encoder.Finish(trial, out.data());
+    const EncodedPages built = encoder.Finish(choice, chain, out.data());
+    chains.Return(chain);
     const uint64_t encoded_us = ThreadUs();
     FrameHeader header{};
     header.flags = static_cast<uint32_t>(built.codec) << kCodecShift;
     header.map_entries = built.map_entries;
     header.raw_bytes = built.raw_bytes;
     header.encoded_bytes = built.encoded_bytes;
-    const uint8_t* records = decoder.Decode(header, map.data(), out.data());
+    const std::optional<ChainPlace> place = ChainPlace::Read(out.data(), built.encoded_bytes);
+    const uint8_t* records = decoder.Decode(header, map.data(), out.data(),
+                                            place ? &chain_decoders[place->chain] : nullptr);
     const uint64_t decoded_us = ThreadUs();
     if (records == nullptr || !Same(map, built, records, bytes.Data())) {
       throw Napi::Error::New(env, "the decoded sample differs from the original");
     }
     if (!built.random && built.raw_bytes >= chunk_bytes / 2) {
       const uint64_t cpu_us = encoded_us - start_us;
-      chooser.Encoded(trial, built.Cost(cpu_us), built.RivalCost(cpu_us), cpu_us);
+      chooser.Encoded(choice, {built.raw_bytes, built.encoded_bytes, cpu_us}, cpu_us);
     }
     encode_us += encoded_us - start_us;
     decode_us += decoded_us - encoded_us;

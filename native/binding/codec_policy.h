@@ -9,12 +9,16 @@
 namespace dwcp {
 
 inline const char* CodecName(Codec codec) {
-  return codec == Codec::kNone ? "none" : codec == Codec::kLz4 ? "lz4" : "zstd";
+  constexpr const char* kNames[] = {"none", "lz4", "zstd", "chain"};
+  return kNames[static_cast<size_t>(codec)];
 }
 
 inline Codec CodecFrom(const Napi::Value& value) {
   const std::string name = value.As<Napi::String>();
-  return name == "lz4" ? Codec::kLz4 : name == "zstd" ? Codec::kZstd : Codec::kNone;
+  for (const Codec codec : {Codec::kLz4, Codec::kZstd, Codec::kChain}) {
+    if (name == CodecName(codec)) return codec;
+  }
+  return Codec::kNone;
 }
 
 inline CodecPolicy PolicyFrom(const Napi::CallbackInfo& info, size_t first) {

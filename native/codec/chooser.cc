@@ -2,38 +2,51 @@
 
 #include <algorithm>
 #include <cmath>
+#include <vector>
+
+#include "codec/chain.h"
 
 namespace dwcp {
 namespace {
 
-// The typical speed (bytes per second on one core) and compression ratio of each codec in
-// kCodecLadder, as measured by `dwcp bench encoding` on memory images.
-struct CodecProfile {
+// A codec with its typical speed (bytes per second on one core) and compression ratio, as measured
+// by `dwcp bench encoding` on memory images.
+struct Step {
+  CodecChoice choice;
   double rate, ratio;
 };
-constexpr std::array<CodecProfile, kCodecLadder.size()> kTypicalProfiles = {{{3000e6, 1.0},
-                                                                             {900e6, 2.05},
-                                                                             {550e6, 2.65},
-                                                                             {430e6, 2.74},
-                                                                             {320e6, 2.8},
-                                                                             {150e6, 2.9},
-                                                                             {85e6, 2.97},
-                                                                             {40e6, 3.0}}};
+constexpr Step kNone = {{Codec::kNone, 0}, 3000e6, 1.0};
+constexpr Step kLz4 = {{Codec::kLz4, 1}, 900e6, 2.05};
+constexpr Step kZstd1 = {{Codec::kZstd, 1}, 550e6, 2.65};
+constexpr Step kZstd2 = {{Codec::kZstd, 2}, 430e6, 2.74};
+constexpr Step kZstd3 = {{Codec::kZstd, 3}, 320e6, 2.8};
+constexpr Step kZstd6 = {{Codec::kZstd, 6}, 150e6, 2.9};
+constexpr Step kZstd9 = {{Codec::kZstd, 9}, 85e6, 2.97};
+constexpr Step kZstd12 = {{Codec::kZstd, 12}, 40e6, 3.0};
+constexpr Step kQuickChain = {{Codec::kChain, kQuickChainLevel}, 170e6, 3.3};
+constexpr Step kThoroughChain = {{Codec::kChain, kThoroughChainLevel}, 65e6, 3.6};
+
+// The codecs in order of rising cost.
+const std::vector<Step>& LadderOf(const CodecPolicy& policy) {
+  // Never destroyed, because encoders may still run while the process exits.
+  static const auto& chained =
+      *new std::vector{kNone, kLz4, kZstd1, kZstd2, kZstd3, kQuickChain, kThoroughChain};
+  static const auto& unchained =
+      *new std::vector{kNone, kLz4, kZstd1, kZstd2, kZstd3, kZstd6, kZstd9, kZstd12};
+  return policy.peer_reads_chains ? chained : unchained;
+}
 constexpr size_t kLz4Step = 1, kZstdStep = 2, kThoroughStep = 4;
-// The estimates start from the typical figures above, which count as if they had been measured on
-// this many bytes. Real measurements soon outweigh them.
+
 constexpr double kUsualBytes = 1 << 20;
-// Smoothing factors for the moving averages of codec speed and ratio: one for each ordinary chunk,
-// and one for each trial, in which two codecs compress the same chunk. They are small because
-// chunks vary widely: some compress to a tenth, and others not at all.
-constexpr double kChunkWeight = 1.0 / 16, kTrialWeight = 1.0 / 8;
-// A comparison of two codecs is ignored if either saves less than this fraction of the bytes.
-constexpr double kGainMin = 0.02;
-constexpr double kGainMax = 0.99;
-// How many chunks pass between two trials, in which a chunk is also compressed with the next weaker
-// or stronger codec for comparison. Incompressible data gets trials more often: they are cheap on
-// such data, and soon show when it becomes compressible again.
-constexpr uint32_t kTrialEvery = 32, kTrialEveryIncompressible = 4;
+// The smoothing factor for the moving averages of speed and ratio. It is small because chunks vary
+// widely: some compress to a tenth, and others not at all.
+constexpr double kChunkWeight = 1.0 / 16;
+// Data with a lower ratio counts as incompressible.
+constexpr double kRatioMin = 1.02;
+constexpr double kRatioMax = 100;
+// How many chunks pass between two probes with zstd, while it is not in use. Incompressible data
+// gets them more often: they are cheap on such data, and soon show when it becomes compressible.
+constexpr uint32_t kProbeEvery = 32, kProbeEveryIncompressible = 4;
 // Assume that encoder threads get at most this fraction of a CPU each, since VMs need CPU too.
 constexpr double kPlanned = 0.85;
 // The smoothing factor for the measured fraction of a CPU that encoder threads get. It averages
@@ -55,36 +68,24 @@ constexpr double kBusyShare = 0.75;
 constexpr double kReserveChunks = 4;
 // Below this rate, the backlog does not bound the choice of a codec.
 constexpr double kSlowLinkRate = 20e6;
-constexpr double kAlwaysCompressedBelow = kTypicalProfiles[kLz4Step].rate / 2;
+constexpr double kAlwaysCompressedBelow = kLz4.rate / 2;
 // One thread of zstd can fill a link below this rate.
-constexpr double kZstdOutputRate =
-    kTypicalProfiles[kZstdStep].rate / kTypicalProfiles[kZstdStep].ratio;
+constexpr double kZstdOutputRate = kZstd1.rate / kZstd1.ratio;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;
 
-size_t StepOf(const CodecChoice& choice) {
-  const auto found = std::find(kCodecLadder.begin(), kCodecLadder.end(), choice);
-  return static_cast<size_t>(found - kCodecLadder.begin());
+// Predicts the ratio of codec `to` on data for which `from` had `ratio`. What one codec cannot
+// compress stays so, and the more it gains, the more the codecs differ.
+double PredictRatio(double ratio, const Step& from, const Step& to) {
+  return std::pow(ratio, std::log(to.ratio) / std::log(from.ratio));
 }
 
 }  // namespace
 
-void CodecChooser::Sum::Add(const Sum& now, double weight) {
-  raw += now.raw - weight * raw;
-  saved += now.saved - weight * saved;
-  us += now.us - weight * us;
-}
-
-CodecChooser::CodecChooser(uint32_t workers) : workers_(workers) {
-  const auto usual = [](size_t step) -> Sum {
-    const CodecProfile& figures = kTypicalProfiles[step];
-    return {kUsualBytes, kUsualBytes * (1 - 1 / figures.ratio), kUsualBytes * 1e6 / figures.rate};
-  };
-  recent_ = usual(kLz4Step);
-  for (size_t step = kLz4Step; step + 1 < pairs_.size(); step++) {
-    pairs_[step] = {usual(step), usual(step + 1)};
-  }
-}
+CodecChooser::Recent::Recent()
+    : raw_bytes(kUsualBytes),
+      encoded_bytes(kUsualBytes / kLz4.ratio),
+      cpu_us(kUsualBytes * 1e6 / kLz4.rate) {}
 
 void CodecChooser::SetPolicy(const CodecPolicy& policy) {
   policy_ = policy;
@@ -97,29 +98,21 @@ void CodecChooser::SetPolicy(const CodecPolicy& policy) {
 
 double CodecChooser::CpuShare() const { return std::min(kPlanned, cpu_us_ / took_us_); }
 
-CodecChooser::Sum CodecChooser::PredictForCodec(Sum sum, size_t from, size_t to) const {
-  for (; from < to; from++) {
-    sum.saved *= pairs_[from].upper.saved / pairs_[from].lower.saved;
-    sum.us *= pairs_[from].upper.us / pairs_[from].lower.us;
-  }
-  for (; from > to; from--) {
-    sum.saved *= pairs_[from - 1].lower.saved / pairs_[from - 1].upper.saved;
-    sum.us *= pairs_[from - 1].lower.us / pairs_[from - 1].upper.us;
-  }
-  return sum;
-}
-
 CodecChooser::Estimate CodecChooser::Of(size_t step) const {
-  if (step < kLz4Step) return {kTypicalProfiles[step].rate, 1};
-  const Sum sum = PredictForCodec(recent_, kLz4Step, step);
-  return {sum.raw * 1e6 / sum.us, 1 / (1 - std::min(kGainMax, sum.saved / sum.raw))};
+  if (step < kLz4Step) return {kNone.rate, 1};
+  const Step& typical = LadderOf(policy_)[step];
+  const double ratio = PredictRatio(recent_.raw_bytes / recent_.encoded_bytes, kLz4, typical);
+  const double lz4_rate = recent_.raw_bytes * 1e6 / recent_.cpu_us;
+  return {lz4_rate * typical.rate / kLz4.rate, std::min(ratio, kRatioMax)};
 }
 
 size_t CodecChooser::BestStep() const {
   size_t best = 0;
   double most = 0;
-  const double workers = workers_ * CpuShare();
-  for (size_t step = 0; step < kCodecLadder.size(); step++) {
+  const std::vector<Step>& ladder = LadderOf(policy_);
+  for (size_t step = 0; step < ladder.size(); step++) {
+    const bool is_chain = ladder[step].choice.codec == Codec::kChain;
+    const double workers = std::min<uint32_t>(workers_, is_chain ? kChainsMax : ~0u) * CpuShare();
     const Estimate figures = Of(step);
     const double through = std::min(workers * figures.rate, wire_rate_ * figures.ratio);
     // Codecs come in order of rising CPU cost. Take a costlier one only for over 1 % more
@@ -135,9 +128,9 @@ size_t CodecChooser::BestStep() const {
 }
 
 CodecChoice CodecChooser::Best() const {
-  if (policy_.kind == CodecPolicy::Kind::kRaw) return kCodecLadder[0];
+  if (policy_.kind == CodecPolicy::Kind::kRaw) return kNone.choice;
   if (policy_.kind == CodecPolicy::Kind::kFixed) return policy_.fixed;
-  return kCodecLadder[BestStep()];
+  return LadderOf(policy_)[BestStep()].choice;
 }
 
 Codec CodecChooser::ForByteStream() const {
@@ -155,7 +148,7 @@ void CodecChooser::AdjustBias(bool is_link_full) {
   // Where there is time for a thorough codec, the link waits for something else, such as storage.
   // LZ4 would then add half again to the bytes, and gain little.
   const size_t least = best >= kThoroughStep ? kZstdStep : kLz4Step;
-  // The steps above the thorough one cost several times as much, for a few percent.
+  // The steps above the thorough one each cost about twice as much.
   const double most = best < kThoroughStep ? kBiasMax : 1;
   bias_ = std::clamp(bias_ + (is_wire_full ? kBiasStep : -kBiasStep),
                      -static_cast<double>(best - least), most);
@@ -165,7 +158,7 @@ size_t CodecChooser::BiasedStep() const {
   const size_t best = BestStep();
   if (best < kLz4Step) return best;
   const double step = std::round(static_cast<double>(best) + bias_);
-  return static_cast<size_t>(std::clamp<double>(step, kLz4Step, kCodecLadder.size() - 1));
+  return static_cast<size_t>(std::clamp<double>(step, kLz4Step, LadderOf(policy_).size() - 1));
 }
 
 // A thorough codec saves a few percent of a chunk's time on the wire. That is lost many times over
@@ -181,48 +174,36 @@ size_t CodecChooser::StepInTime(size_t step, uint64_t backlog_bytes) const {
   return step == kLz4Step && is_wire_busy_ && is_affordable(kZstdStep) ? kZstdStep : step;
 }
 
-CodecTrial CodecChooser::Next(std::optional<uint64_t> backlog_bytes) {
-  if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  const size_t best = backlog_bytes ? StepInTime(BiasedStep(), *backlog_bytes) : BiasedStep();
-  const bool is_incompressible = Of(kZstdStep).ratio < 1 + kGainMin;
-  const uint32_t every = is_incompressible ? kTrialEveryIncompressible : kTrialEvery;
-  if (++turns_ % every != 0) return {kCodecLadder[best], {}};
-  // While sending uncompressed is best, no codec gets measured, so compress an occasional chunk as
-  // a probe. Use zstd, because LZ4 saves nothing on some content that zstd can compress.
-  if (best < kLz4Step) return {kCodecLadder[kZstdStep], {}};
-  const bool up = best == kLz4Step || (turns_ / every % 2 == 0 && best + 1 < kCodecLadder.size());
-  return {kCodecLadder[best], kCodecLadder[up ? best + 1 : best - 1]};
+CodecChoice CodecChooser::Next(std::optional<uint64_t> backlog_bytes) {
+  if (policy_.kind != CodecPolicy::Kind::kAdaptive) return Best();
+  const size_t step = backlog_bytes ? StepInTime(BiasedStep(), *backlog_bytes) : BiasedStep();
+  // Without compression nothing gets measured, and LZ4 saves nothing on some content that zstd can
+  // compress.
+  const bool is_incompressible = Of(kZstdStep).ratio < kRatioMin;
+  const bool is_blind = step < (is_incompressible ? kZstdStep : kLz4Step);
+  const uint32_t every = is_incompressible ? kProbeEveryIncompressible : kProbeEvery;
+  return LadderOf(policy_)[++turns_ % every == 0 && is_blind ? kZstdStep : step].choice;
 }
 
-void CodecChooser::Encoded(const CodecTrial& trial, const CodecCost& cost,
-                           const CodecCost& rival_cost, uint64_t took_us) {
-  const bool is_trial = rival_cost.raw_bytes > 0;
-  if (!is_trial) {
-    const auto worked_us = static_cast<double>(cost.cpu_us);
-    const double waited_us = std::max(0.0, static_cast<double>(took_us) - worked_us);
-    const double cpu_us = std::min(kTurnUsMax, worked_us);
-    cpu_us_ += cpu_us - kShareWeight * cpu_us_;
-    took_us_ += cpu_us + std::min(kTurnUsMax, waited_us) - kShareWeight * took_us_;
-  }
-  const size_t step = StepOf(trial.choice), rival = StepOf(trial.rival);
-  if (step < kLz4Step || step == kCodecLadder.size() || cost.raw_bytes == 0) return;
-  const auto sum = [this](const CodecCost& of, size_t by) -> Sum {
-    const auto raw = static_cast<double>(of.raw_bytes);
-    const auto saved = static_cast<double>(of.raw_bytes - std::min(of.raw_bytes, of.encoded_bytes));
-    const double most_us = kWorkFactorMax * raw * 1e6 / Of(by).rate;
-    return {raw, saved, std::clamp(static_cast<double>(of.cpu_us), 1.0, std::max(1.0, most_us))};
-  };
-  const Sum now = sum(cost, step);
-  if (is_trial) {
-    Sum lower = now, upper = sum(rival_cost, rival);
-    if (rival < step) std::swap(lower, upper);
-    if (std::min(lower.saved, upper.saved) > kGainMin * lower.raw) {
-      Pair& pair = pairs_[std::min(step, rival)];
-      pair.lower.Add(lower, kTrialWeight);
-      pair.upper.Add(upper, kTrialWeight);
-    }
-  }
-  recent_.Add(PredictForCodec(now, step, kLz4Step), kChunkWeight);
+void CodecChooser::Encoded(CodecChoice choice, const CodecCost& cost, uint64_t took_us) {
+  const auto worked_us = static_cast<double>(cost.cpu_us);
+  const double waited_us = std::max(0.0, static_cast<double>(took_us) - worked_us);
+  const double cpu_us = std::min(kTurnUsMax, worked_us);
+  cpu_us_ += cpu_us - kShareWeight * cpu_us_;
+  took_us_ += cpu_us + std::min(kTurnUsMax, waited_us) - kShareWeight * took_us_;
+
+  const std::vector<Step>& ladder = LadderOf(policy_);
+  const auto step = std::find_if(ladder.begin() + kLz4Step, ladder.end(),
+                                 [&](const Step& each) { return each.choice == choice; });
+  if (step == ladder.end() || cost.raw_bytes == 0) return;
+  const auto raw_bytes = static_cast<double>(cost.raw_bytes);
+  const double ratio = raw_bytes / std::clamp<double>(cost.encoded_bytes, 1, raw_bytes);
+  const double most_us = kWorkFactorMax * raw_bytes * recent_.cpu_us / recent_.raw_bytes;
+  const double lz4_us = std::min(std::max(1.0, worked_us) * step->rate / kLz4.rate, most_us);
+  const auto add = [](double* sum, double value) { *sum += value - kChunkWeight * *sum; };
+  add(&recent_.raw_bytes, raw_bytes);
+  add(&recent_.encoded_bytes, raw_bytes / PredictRatio(ratio, *step, kLz4));
+  add(&recent_.cpu_us, lz4_us);
 }
 
 void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) {

@@ -2,7 +2,6 @@
 // CPU cost and compression ratio and the link's rate. It does no I/O and reads no clock: the caller
 // supplies all measurements.
 #pragma once
-#include <array>
 #include <cstdint>
 #include <optional>
 
@@ -10,25 +9,14 @@
 
 namespace dwcp {
 
-constexpr std::array<CodecChoice, 8> kCodecLadder = {{{Codec::kNone, 0},
-                                                      {Codec::kLz4, 1},
-                                                      {Codec::kZstd, 1},
-                                                      {Codec::kZstd, 2},
-                                                      {Codec::kZstd, 3},
-                                                      {Codec::kZstd, 6},
-                                                      {Codec::kZstd, 9},
-                                                      {Codec::kZstd, 12}}};
-
 class CodecChooser {
  public:
-  explicit CodecChooser(uint32_t workers);
+  explicit CodecChooser(uint32_t workers) : workers_(workers) {}
 
   void SetPolicy(const CodecPolicy& policy);
   const CodecPolicy& policy() const { return policy_; }
-  // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
-  // which the caller runs on the same bytes for comparison. `backlog_bytes` are encoded, and not
-  // acknowledged yet.
-  CodecTrial Next(std::optional<uint64_t> backlog_bytes = {});
+  // Returns the codec for the next chunk. `backlog_bytes` are encoded, and not acknowledged yet.
+  CodecChoice Next(std::optional<uint64_t> backlog_bytes = {});
   // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
   // them. Next is biased to stronger or cheaper codecs than Best, until neither waits.
   void AdjustBias(bool is_link_full);
@@ -36,10 +24,9 @@ class CodecChooser {
   CodecChoice Best() const;
   // Returns the codec for a byte stream, whose chunks are too small to be measured.
   Codec ForByteStream() const;
-  // Records a chunk that was encoded as Next said. `cost` holds CPU time and `took_us` elapsed
+  // Records a chunk that was encoded. `cost` holds CPU time and `took_us` elapsed
   // time. Their ratio over many chunks is the CPU share that encoding gets.
-  void Encoded(const CodecTrial& trial, const CodecCost& cost, const CodecCost& rival_cost,
-               uint64_t took_us);
+  void Encoded(CodecChoice choice, const CodecCost& cost, uint64_t took_us);
   // Records the bytes acknowledged in an interval. `starved` means that the link had unused
   // capacity, so the rate is only a lower bound.
   void Acknowledged(uint64_t bytes, uint64_t took_us, bool starved);
@@ -54,13 +41,6 @@ class CodecChooser {
  private:
   static constexpr double kLeadSec = 0.08;
 
-  // A moving sum over chunks, in which newer chunks weigh more.
-  struct Sum {
-    double raw = 0;    // page bytes
-    double saved = 0;  // bytes that the codec saved
-    double us = 0;     // processor time
-    void Add(const Sum& now, double weight);
-  };
   struct Estimate {
     double rate;   // page bytes per second of processor time
     double ratio;  // page bytes per encoded byte
@@ -71,9 +51,6 @@ class CodecChooser {
   size_t BestStep() const;
   size_t BiasedStep() const;
   size_t StepInTime(size_t step, uint64_t backlog_bytes) const;
-  // Predicts what codec `to` would have saved and cost on the data for which `sum` was measured
-  // with codec `from`. Both are indices into kCodecLadder.
-  Sum PredictForCodec(Sum sum, size_t from, size_t to) const;
 
   CodecPolicy policy_;
   uint32_t workers_;
@@ -84,18 +61,16 @@ class CodecChooser {
   // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which
   // assumes that encoder threads never wait for a CPU.
   double cpu_us_ = 100e3, took_us_ = 100e3;
-  double bias_ = 0;           // in steps of kCodecLadder
+  double bias_ = 0;           // in steps of the ladder
   bool is_wire_busy_ = true;  // in the last interval
   uint32_t turns_ = 0;
-  // Measurements of recent chunks, scaled to what LZ4 would have achieved on them. Every codec's
-  // estimate is derived from this one sum, so all of them follow a change in the data.
-  Sum recent_;
-  // Measurements of two neighbouring codecs of kCodecLadder on the same bytes. Their ratio depends
-  // little on the data, so it predicts one codec's results from the other's.
-  struct Pair {
-    Sum lower, upper;
-  };
-  std::array<Pair, kCodecLadder.size()> pairs_;
+  // Moving sums over recent chunks, scaled to what LZ4 would have achieved on them. Every codec's
+  // estimate is derived from these, so all of them follow a change in the data. They start from
+  // typical figures, which real measurements soon outweigh.
+  struct Recent {
+    Recent();
+    double raw_bytes, encoded_bytes, cpu_us;
+  } recent_;
 };
 
 }  // namespace dwcp

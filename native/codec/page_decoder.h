@@ -2,8 +2,9 @@
 #pragma once
 #include <cstddef>
 #include <cstdint>
-#include <memory>
+#include <vector>
 
+#include "codec/chain.h"
 #include "codec/payload_codec.h"
 #include "codec/records.h"
 #include "engine/frame.h"
@@ -15,14 +16,15 @@ class PageDecoder {
  public:
   // Decompresses a chunk's payload and returns its page records, valid until the next call. Returns
   // null if they do not match the header and `map`, the chunk's already validated list of pages.
-  const uint8_t* Decode(const FrameHeader& header, const MapEntry* map, const uint8_t* encoded);
+  // A chained chunk needs its `chain`.
+  const uint8_t* Decode(const FrameHeader& header, const MapEntry* map, const uint8_t* encoded,
+                        ChainDecoder* chain = nullptr);
   // A scratch page.
   uint8_t* page() { return page_; }
 
  private:
   alignas(64) uint8_t page_[kPageBytes];
-  size_t capacity_ = 0;
-  std::unique_ptr<uint8_t[]> payload_;
+  std::vector<uint8_t> payload_;
   Decompressor decompressor_;
 };
 

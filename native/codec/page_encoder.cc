@@ -5,10 +5,14 @@
 
 #include "codec/entropy.h"
 #include "codec/records.h"
-#include "codec/thread_time.h"
 #include "memory/region.h"
 
 namespace dwcp {
+namespace {
+
+constexpr uint32_t kChainedDeltasMin = 16;
+
+}  // namespace
 
 void PageEncoder::Free::operator()(uint8_t* bytes) const {
   ::operator delete (bytes, std::align_val_t{kPageBytes});
@@ -21,7 +25,6 @@ void PageEncoder::Begin(MapEntry* map, uint32_t chunk_bytes, const EncodeContext
   result_ = EncodedPages{};
   if (capacity_ >= chunk_bytes) return;
   payload_.reset(static_cast<uint8_t*>(::operator new (chunk_bytes, std::align_val_t{kPageBytes})));
-  rival_.reset();
   capacity_ = chunk_bytes;
 }
 
@@ -98,36 +101,30 @@ bool PageEncoder::AddKnown(uint64_t page, PageCrc crc) {
   return true;
 }
 
-EncodedPages PageEncoder::Finish(const CodecTrial& trial, uint8_t* out) {
+EncodedPages PageEncoder::Finish(CodecChoice choice, ChainEncoder* chain, uint8_t* out) {
+  uint8_t* records = payload_.get();
   const size_t bytes = result_.raw_bytes;
-  if (trial.choice.codec != Codec::kNone && bytes >= kCodecBytesMin) {
-    result_.random = LooksRandom(payload_.get(), bytes);
-    if (!result_.random) Encode(trial, out);
+  size_t compressed = 0;
+  if (choice.codec != Codec::kNone && bytes >= kCodecBytesMin) {
+    result_.random = LooksRandom(records, bytes);
+    if (!result_.random) compressed = Compress(choice, chain, out);
   }
-  if (result_.codec == Codec::kNone) {
-    std::memcpy(out, payload_.get(), bytes);
-    result_.encoded_bytes = result_.raw_bytes;
-  }
+  if (compressed == 0) std::memcpy(out, records, bytes);
+  result_.codec = compressed == 0 ? Codec::kNone : result_.codec;
+  result_.encoded_bytes = static_cast<uint32_t>(compressed == 0 ? bytes : compressed);
   return result_;
 }
 
-void PageEncoder::Encode(const CodecTrial& trial, uint8_t* out) {
-  const uint64_t start_us = ThreadUs();
-  result_.encoded_bytes = Compress(trial.choice, out);
-  if (result_.encoded_bytes < result_.raw_bytes) result_.codec = trial.choice.codec;
-  const uint64_t encoded_us = ThreadUs();
-  result_.codec_us = encoded_us - start_us;
-  if (trial.rival.codec == Codec::kNone) return;
-  if (rival_ == nullptr) rival_ = std::make_unique<uint8_t[]>(capacity_);
-  result_.rival_bytes = Compress(trial.rival, rival_.get());
-  result_.rival_us = ThreadUs() - encoded_us;
-}
-
-uint32_t PageEncoder::Compress(CodecChoice choice, uint8_t* out) {
+size_t PageEncoder::Compress(CodecChoice choice, ChainEncoder* chain, uint8_t* out) {
   const size_t bytes = result_.raw_bytes;
-  const size_t encoded =
-      compressor_.Compress(choice, payload_.get(), bytes, out, WorthwhileBytesMax(bytes));
-  return encoded == 0 ? result_.raw_bytes : static_cast<uint32_t>(encoded);
+  // A chunk that does not shrink costs a chain its past. That is likely if it holds only hashes.
+  if (choice.codec == Codec::kChain && result_.whole == 0 && result_.delta < kChainedDeltasMin) {
+    choice = kUnchained;
+  }
+  result_.codec = choice.codec;
+  return choice.codec == Codec::kChain
+             ? chain->Compress(map_, result_.map_entries, payload_.get(), bytes, out)
+             : compressor_.Compress(choice, payload_.get(), bytes, out, WorthwhileBytesMax(bytes));
 }
 
 }  // namespace dwcp

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <memory>
 
+#include "codec/chain.h"
 #include "codec/content.h"
 #include "codec/page_history.h"
 #include "codec/payload_codec.h"
@@ -31,19 +32,10 @@ struct EncodedPages {
   uint32_t raw_bytes = 0;
   uint32_t encoded_bytes = 0;
   uint32_t zero = 0, known = 0, delta = 0, copied = 0, whole = 0;  // pages
-  uint32_t rival_bytes = 0;  // the payload's size under the rival codec; 0 without a trial
-  uint64_t codec_us = 0, rival_us = 0;  // processor time
   uint32_t pages() const { return zero + refusable() + whole; }
   // The number of pages sent as a reference to data at the peer. The peer refuses such a page if it
   // lacks that data.
   uint32_t refusable() const { return known + delta + copied; }
-  // The cost of the chunk with the chosen codec alone. `cpu_us` is the chunk's total CPU time, from
-  // which the time of a second codec that ran only for comparison is subtracted.
-  CodecCost Cost(uint64_t cpu_us) const { return {raw_bytes, encoded_bytes, cpu_us - rival_us}; }
-  CodecCost RivalCost(uint64_t cpu_us) const {
-    if (rival_bytes == 0) return {};
-    return {raw_bytes, rival_bytes, cpu_us - codec_us};
-  }
 };
 
 class PageEncoder {
@@ -56,18 +48,16 @@ class PageEncoder {
   // Pages must ascend. `bytes` may change during the call: encoding works on one copy.
   void Add(uint64_t page, const void* bytes);
   // Writes the chunk's payload to `out`, compressed if that saves enough. `out` must have space for
-  // the `chunk_bytes` that were passed to Begin.
-  EncodedPages Finish(const CodecTrial& trial, uint8_t* out);
+  // the `chunk_bytes` that were passed to Begin. Codec::kChain needs a `chain`.
+  EncodedPages Finish(CodecChoice choice, ChainEncoder* chain, uint8_t* out);
 
  private:
   void Name(uint64_t page, EntryKind kind);
   // These two replace the page at the end of the payload with a shorter record, if they can.
   bool AddFromHistory(uint64_t page, PageCrc crc);
   bool AddKnown(uint64_t page, PageCrc crc);
-  void Encode(const CodecTrial& trial, uint8_t* out);
-  // Compresses the payload into `out` and returns its size. If compression gains too little,
-  // returns the uncompressed size, and `out` must be ignored.
-  uint32_t Compress(CodecChoice choice, uint8_t* out);
+  // Returns the compressed size, or 0 if that gains too little.
+  size_t Compress(CodecChoice choice, ChainEncoder* chain, uint8_t* out);
 
   struct Free {
     void operator()(uint8_t* bytes) const;
@@ -78,7 +68,6 @@ class PageEncoder {
   uint32_t chunk_bytes_ = 0;
   size_t capacity_ = 0;
   std::unique_ptr<uint8_t[], Free> payload_;
-  std::unique_ptr<uint8_t[]> rival_;  // the rival codec's output, never read
   Compressor compressor_;
 };
 

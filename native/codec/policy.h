@@ -16,14 +16,10 @@ inline bool operator==(const CodecChoice& a, const CodecChoice& b) {
   return a.codec == b.codec && a.level == b.level;
 }
 
-// The codec for a chunk, and a second codec (`rival`) to run on the same bytes for comparison. A
-// rival of kNone means no comparison.
-struct CodecTrial {
-  CodecChoice choice;
-  CodecChoice rival;
-};
+// What a chunk gets if it should join a chain, but cannot.
+constexpr CodecChoice kUnchained = {Codec::kZstd, 3};
 
-// The cost of encoding one chunk; all zeros if nothing was encoded.
+// The cost of encoding one chunk.
 struct CodecCost {
   uint64_t raw_bytes = 0;
   uint64_t encoded_bytes = 0;
@@ -34,7 +30,7 @@ struct CodecPolicy {
   enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
   Kind kind = Kind::kRaw;
   CodecChoice fixed;  // kFixed only
-  bool peer_reads_deltas = true;
+  bool peer_reads_deltas = true, peer_reads_chains = true;
   // kAdaptive only: the rate from which the chooser starts. 0 keeps its present estimate.
   uint64_t wire_bytes_per_sec = 0;
 };

@@ -18,7 +18,9 @@ CopyRecord ReadCopy(const uint8_t* record) {
   return copy;
 }
 
-bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload, size_t bytes) {
+bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload, size_t bytes,
+                  std::vector<uint32_t>* whole_pages) {
+  if (whole_pages != nullptr) whole_pages->clear();
   size_t left = bytes;
   const auto skip = [&](uint64_t count) {
     if (left < count) return false;
@@ -28,7 +30,10 @@ bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload,
   };
   for (uint32_t i = 0; i < entries; i++) {
     const uint64_t count = map[i].count();
-    if (map[i].kind() == EntryKind::kWhole && !skip(count * kPageBytes)) return false;
+    for (uint64_t page = 0; map[i].kind() == EntryKind::kWhole && page < count; page++) {
+      if (whole_pages != nullptr) whole_pages->push_back(static_cast<uint32_t>(bytes - left));
+      if (!skip(kPageBytes)) return false;
+    }
     if (map[i].kind() == EntryKind::kKnown && !skip(count * kKnownBytes)) return false;
     if (map[i].kind() == EntryKind::kCopy && !skip(count * kCopyBytes)) return false;
     if (!IsDelta(map[i].kind())) continue;

@@ -2,6 +2,7 @@
 #pragma once
 #include <cstddef>
 #include <cstdint>
+#include <vector>
 
 #include "codec/content.h"
 #include "codec/delta.h"
@@ -18,7 +19,8 @@ void WriteCopy(uint8_t* out, const CopyRecord& copy);
 CopyRecord ReadCopy(const uint8_t* record);
 
 // Checks that every record is complete, every delta stays inside its page, and no bytes are left
-// over. Precondition: CheckMap accepted the map.
-bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload, size_t bytes);
+// over. `whole_pages` gets the offset of each whole page. Precondition: CheckMap accepted the map.
+bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload, size_t bytes,
+                  std::vector<uint32_t>* whole_pages = nullptr);
 
 }  // namespace dwcp

@@ -73,7 +73,7 @@ FrameError CheckByType(const FrameHeader& h) {
       return h.body_bytes <= kJoinBytesMax ? FrameError::kNone : FrameError::kLength;
     case FrameType::kChunkPages:
       if (h.map_entries == 0) return FrameError::kMap;
-      if ((flags & ~kCodecMask) != 0 || h.codec() > Codec::kZstdDictionary) {
+      if ((flags & ~kCodecMask) != 0 || h.codec() > Codec::kChain) {
         return FrameError::kType;
       }
       return CheckChunk(h);

@@ -74,7 +74,8 @@ constexpr uint32_t kCodecMask = 0xfu << kCodecShift;
 // Bit 8: the body is encrypted and authenticated.
 constexpr uint32_t kEncrypted = 1u << 8;
 
-enum class Codec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2, kZstdDictionary = 3 };
+// kChain is for chunks of pages only; see codec/chain.h.
+enum class Codec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2, kChain = 3 };
 
 // The sizes of the payload records; see EntryKind. A delta longer than kDeltaBytesMax saves too
 // little, so the whole page is sent instead.

@@ -86,13 +86,13 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   dwcp::FrameHeader header{};
   header.type = dwcp::FrameType::kChunkPages;
   header.map_entries = static_cast<uint32_t>(map.size());
-  header.flags = static_cast<uint32_t>(mode % 4) << dwcp::kCodecShift;
+  header.flags = static_cast<uint32_t>(mode % 3) << dwcp::kCodecShift;
   header.raw_bytes = raw_bytes % kRawBytesMax;
   if (mode / 4 % 2 == 1) {
-    const dwcp::CodecChoice choice{mode % 4 == 1 ? dwcp::Codec::kLz4 : dwcp::Codec::kZstd, 1};
+    const dwcp::CodecChoice choice{mode % 3 == 1 ? dwcp::Codec::kLz4 : dwcp::Codec::kZstd, 1};
     header.raw_bytes = static_cast<uint32_t>(bytes);
     std::vector<uint8_t> out(bytes + 1024);
-    if (mode % 4 != 0) {
+    if (mode % 3 != 0) {
       out.resize(compressor.Compress(choice, payload.data(), bytes, out.data(), out.size()));
       payload = out;
     }

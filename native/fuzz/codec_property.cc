@@ -8,6 +8,7 @@
 #include <set>
 #include <vector>
 
+#include "codec/chain_pool.h"
 #include "codec/delta.h"
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
@@ -27,6 +28,7 @@ constexpr uint64_t kPages = 300;
 
 struct Tally {
   uint64_t rounds = 0, chunks = 0, deltas = 0, known = 0, compressed = 0, missing = 0, copied = 0;
+  uint64_t chained = 0;
 };
 
 class Round {
@@ -66,13 +68,22 @@ class Round {
 
   void Rewrite(uint64_t page) {
     uint64_t words[512];
-    const uint64_t kind = random_() % 5;
+    const uint64_t kind = random_() % 6;
     if (kind == 0) std::memcpy(words, From(random_() % kPages), kPageBytes);
     if (kind == 1) std::memset(words, 0, kPageBytes);
     for (size_t i = 0; kind > 1 && i < 512; i++) {
       words[i] = kind == 2 ? random_() : kind == 3 ? i * page : random_() % 50;
     }
+    if (kind == 5) PointNearby(words, random_() % 2 == 0);
     std::memcpy(from_->page(page), words, kPageBytes);
+  }
+  // Among random words, these pages sometimes do not shrink, and a chain must then give them back.
+  void PointNearby(uint64_t* words, bool is_among_random) {
+    const uint64_t address = random_() * kPageBytes;
+    for (size_t i = 0; i < 512; i++) {
+      if (is_among_random) words[i] = random_();
+      if (i % (is_among_random ? 32 : 2) == 0) words[i] = address + 8 * i + 24;
+    }
   }
   void Edit(uint64_t page) {
     const uint64_t kind = random_() % 8;
@@ -99,7 +110,12 @@ class Round {
         encoder_.Add(pages[next], From(pages[next]));
         next++;
       }
-      const dwcp::EncodedPages built = encoder_.Finish({Draw(), Draw()}, out.data());
+      dwcp::CodecChoice choice = Draw();
+      dwcp::ChainEncoder* chain = chains_.Lend(&choice);
+      const dwcp::EncodedPages built = encoder_.Finish(choice, chain, out.data());
+      chains_.Return(chain);
+      // Time passes rarely, and then by so much that idle chains close.
+      for (int i = 0; i < 2 && seq_ % 97 == 0; i++) chains_.Tick((2 * seq_ + i) * 10'000'000);
       dwcp::FrameHeader header{};
       header.type = dwcp::FrameType::kChunkPages;
       header.flags = static_cast<uint32_t>(built.codec) << dwcp::kCodecShift;
@@ -110,11 +126,14 @@ class Round {
         Die("the map is refused", seed_);
       }
       out.resize(built.encoded_bytes);
-      const uint8_t* records = decoder_.Decode(header, map.data(), out.data());
+      const auto place = dwcp::ChainPlace::Read(out.data(), out.size());
+      const uint8_t* records = decoder_.Decode(header, map.data(), out.data(),
+                                               place ? &chain_decoders_[place->chain] : nullptr);
       if (records == nullptr) Die("a chunk does not decode", seed_);
       map.resize(built.map_entries);
       WriteRecords(map, records, &missing);
       tally_.chunks++;
+      tally_.chained += built.codec == dwcp::Codec::kChain;
       tally_.deltas += built.delta;
       tally_.known += built.known;
       tally_.copied += built.copied;
@@ -124,8 +143,9 @@ class Round {
     return missing;
   }
   dwcp::CodecChoice Draw() {
-    const uint64_t kind = random_() % 4;
+    const uint64_t kind = random_() % 6;
     if (kind == 0) return {};
+    if (kind > 3) return {dwcp::Codec::kChain, static_cast<int>(kind - 3)};
     if (kind == 1) return {dwcp::Codec::kLz4, 1};
     return {dwcp::Codec::kZstd, static_cast<int>(1 + random_() % 5)};
   }
@@ -175,6 +195,8 @@ class Round {
   dwcp::MemoryContent content_;
   dwcp::PageEncoder encoder_;
   dwcp::PageDecoder decoder_;
+  dwcp::ChainPool chains_;
+  dwcp::ChainDecoder chain_decoders_[dwcp::kChainsMax];
   uint64_t seq_ = 0;
 };
 
@@ -203,12 +225,12 @@ int main(int count, char** arguments) {
   }
   printf(
       "codec_property: rounds=%llu chunks=%llu deltas=%llu known=%llu compressed=%llu "
-      "missing=%llu copied=%llu\n",
+      "missing=%llu copied=%llu chained=%llu\n",
       static_cast<unsigned long long>(tally.rounds), static_cast<unsigned long long>(tally.chunks),
       static_cast<unsigned long long>(tally.deltas), static_cast<unsigned long long>(tally.known),
       static_cast<unsigned long long>(tally.compressed),
-      static_cast<unsigned long long>(tally.missing),
-      static_cast<unsigned long long>(tally.copied));
+      static_cast<unsigned long long>(tally.missing), static_cast<unsigned long long>(tally.copied),
+      static_cast<unsigned long long>(tally.chained));
   const bool has_refusable = tally.deltas > 0 && tally.known > 0 && tally.copied > 0;
-  return has_refusable && tally.compressed > 0 && tally.missing > 0 ? 0 : 1;
+  return has_refusable && tally.compressed > 0 && tally.chained > 0 && tally.missing > 0 ? 0 : 1;
 }

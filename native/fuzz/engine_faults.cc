@@ -209,7 +209,7 @@ class Round {
       link->SetCodecPolicy(is_zero_copy ? dwcp::CodecPolicy{} : DrawPolicy());
       if (with_content) link->content().Set(content, nullptr);
       if (random_() % 5 == 0) {
-        sender->UsePolicy({dwcp::CodecPolicy::Kind::kFixed, {dwcp::Codec::kZstd, 3}, 0});
+        sender->UsePolicy({dwcp::CodecPolicy::Kind::kFixed, {dwcp::Codec::kZstd, 3}});
         sender->UseOneStream();
       }
       link->AddSender(std::move(sender));
@@ -288,11 +288,13 @@ class Round {
   }
   dwcp::CodecPolicy DrawPolicy() {
     using Kind = dwcp::CodecPolicy::Kind;
-    const uint64_t kind = random_() % 4;
+    const uint64_t kind = random_() % 5;
     if (kind == 0) return {};
     if (kind == 1) return {Kind::kFixed, {dwcp::Codec::kLz4, 1}};
     if (kind == 2) return {Kind::kFixed, {dwcp::Codec::kZstd, static_cast<int>(random_() % 6)}};
-    return {Kind::kAdaptive, {}, random_() % 4 != 0};
+    if (kind == 3) return {Kind::kFixed, {dwcp::Codec::kChain, dwcp::kQuickChainLevel}};
+    const bool is_peer_current = random_() % 4 != 0;
+    return {Kind::kAdaptive, {}, is_peer_current, is_peer_current};
   }
   std::unique_ptr<ByteEnds> Carry(Side& source, Side& target, int source_link, int target_link,
                                   uint64_t window_bytes, const std::string& directory) {

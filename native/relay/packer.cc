@@ -23,7 +23,10 @@ constexpr double kWireShareWeight = 0.125;
 }  // namespace
 
 Packer::Packer(ByteQueue* to_peer, Savings* savings) : to_peer_(to_peer), savings_(savings) {
-  pace_.chooser().SetPolicy({CodecPolicy::Kind::kAdaptive, {}, 0});
+  CodecPolicy policy;
+  policy.kind = CodecPolicy::Kind::kAdaptive;
+  policy.peer_reads_chains = false;
+  pace_.chooser().SetPolicy(policy);
 }
 
 bool Packer::HasCapacity() const {
@@ -142,23 +145,19 @@ Codec Packer::Compress() {
   if (packed_.size() < kCompressBytesMin || LooksRandom(packed_.data(), packed_.size())) {
     return Codec::kNone;
   }
-  const CodecTrial trial = pace_.chooser().Next();
-  if (trial.choice.codec == Codec::kNone) return Codec::kNone;
+  const CodecChoice choice = pace_.chooser().Next();
+  if (choice.codec == Codec::kNone) return Codec::kNone;
   const auto began = std::chrono::steady_clock::now();
-  const CodecCost rival = trial.rival.codec == Codec::kNone ? CodecCost{} : TryCodec(trial.rival);
-  const CodecCost cost = TryCodec(trial.choice);
-  const auto took = std::chrono::steady_clock::now() - began;
-  pace_.chooser().Encoded(trial, cost, rival, took / std::chrono::microseconds(1));
-  return compressed_.empty() ? Codec::kNone : trial.choice.codec;
-}
-
-CodecCost Packer::TryCodec(CodecChoice choice) {
-  const uint64_t began_us = ThreadUs();
+  const uint64_t began_cpu_us = ThreadUs();
   const size_t bytes = packed_.size();
   compressed_.Clear();
   uint8_t* tail = compressed_.ReserveTail(bytes);
   compressed_.Grow(compressor_.Compress(choice, packed_.data(), bytes, tail, bytes));
-  return {bytes, compressed_.empty() ? bytes : compressed_.size(), ThreadUs() - began_us};
+  const size_t encoded_bytes = compressed_.empty() ? bytes : compressed_.size();
+  const auto took = std::chrono::steady_clock::now() - began;
+  pace_.chooser().Encoded(choice, {bytes, encoded_bytes, ThreadUs() - began_cpu_us},
+                          took / std::chrono::microseconds(1));
+  return compressed_.empty() ? Codec::kNone : choice.codec;
 }
 
 void Packer::OnHello(bool peer_caches) {

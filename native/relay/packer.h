@@ -59,7 +59,6 @@ class Packer {
   void Pack(const Batch& batch);
   // Compresses `packed_` into `compressed_`; kNone where compression gains nothing.
   Codec Compress();
-  CodecCost TryCodec(CodecChoice choice);
 
   ByteQueue* to_peer_;
   Savings* savings_;

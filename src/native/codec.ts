@@ -3,7 +3,7 @@ import type { CodecPolicy } from '../ports/transport.ts';
 import { untypedAddon } from './addon.ts';
 
 export interface CodecChoice {
-  readonly codec: 'none' | 'lz4' | 'zstd';
+  readonly codec: 'none' | 'lz4' | 'zstd' | 'chain';
   readonly level: number;
 }
 
@@ -26,21 +26,12 @@ export interface CodecChooser {
     wireBytesPerSec?: number,
   ): void;
   /**
-   * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
-   * bytes for comparison. `isLinkFull` says whether the encoders or the link had to wait, if either.
-   * `backlogBytes` are encoded and not acknowledged yet.
+   * The codec for the next chunk. `isLinkFull` says whether the encoders or the link had to wait, if
+   * either. `backlogBytes` are encoded and not acknowledged yet.
    */
-  next(
-    isLinkFull?: boolean,
-    backlogBytes?: number,
-  ): CodecChoice & { readonly rival: CodecChoice | null };
+  next(isLinkFull?: boolean, backlogBytes?: number): CodecChoice;
   best(): CodecChoice;
-  encoded(
-    rawBytes: number,
-    tookUs: number,
-    run: CodecChunkResult,
-    rival: CodecChunkResult | null,
-  ): void;
+  encoded(rawBytes: number, tookUs: number, run: CodecChunkResult): void;
   acknowledged(bytes: number, tookUs: number, isLinkUnderused: boolean): void;
 }
 

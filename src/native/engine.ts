@@ -79,7 +79,7 @@ export interface NativeEngine {
     kind: string,
     codec: string,
     level: number,
-    peerReadsDeltas: boolean,
+    isPeerCurrent: boolean,
     wireBytesPerSec: number,
   ): void;
   /** Returns a transfer, or null if the link cannot be probed now. */

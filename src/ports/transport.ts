@@ -216,17 +216,17 @@ export interface BulkLink {
 /**
  * How pages are encoded.
  * - `raw`: unencoded, except that zero pages are sent as an index. Uses the least CPU per byte.
- * - `fixed`: always this codec and level, without deltas.
+ * - `fixed`: always this codec and level, without deltas. A `chain` is zstd across many chunks.
  * - `adaptive`: chosen per chunk, from the cost and gain of encoding and from the link's bandwidth.
  *   Pages that changed little are sent as deltas against the version that the peer acknowledged.
  */
 export type CodecPolicy =
   | { readonly kind: 'raw' }
-  | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd'; readonly level: number }
+  | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd' | 'chain'; readonly level: number }
   | {
       readonly kind: 'adaptive';
-      /** Default true. A peer of 0.3.0 does not, and gets changed pages whole. */
-      readonly peerReadsDeltas?: boolean;
+      /** Default true. A peer of 0.3.0 is not, and gets neither deltas nor chains. */
+      readonly isPeerCurrent?: boolean;
       /** The lower of the network's rate and the bandwidth limit. Absent if neither is known. */
       readonly wireBytesPerSec?: number;
     };

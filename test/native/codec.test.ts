@@ -17,13 +17,12 @@ const MIB = 2 ** 20;
  */
 const FIGURES = [
   ['none', 0, 3000e6, 1],
-  ['lz4', 1, 500e6, 2],
-  ['zstd', 1, 300e6, 2.8],
-  ['zstd', 2, 240e6, 2.9],
-  ['zstd', 3, 180e6, 3],
-  ['zstd', 6, 70e6, 3.3],
-  ['zstd', 9, 40e6, 3.4],
-  ['zstd', 12, 15e6, 3.45],
+  ['lz4', 1, 500e6, 2.05],
+  ['zstd', 1, 300e6, 2.65],
+  ['zstd', 2, 240e6, 2.75],
+  ['zstd', 3, 180e6, 2.8],
+  ['chain', 1, 90e6, 3.3],
+  ['chain', 2, 40e6, 3.6],
 ] as const;
 
 function figuresOf({ codec, level }: CodecChoice): (typeof FIGURES)[number] {
@@ -39,16 +38,17 @@ function run(choice: CodecChoice, part = 1): CodecChunkResult {
   return { codec, level, encodedBytes, cpuUs: (MIB / rate) * 1e6 };
 }
 
+function nameOf({ codec, level }: CodecChoice): string {
+  return `${codec}:${level}`;
+}
+
 /** Returns a chooser that has already learnt these figures. */
 function chooserAt(wireBytesPerSec: number, workers: number): CodecChooser {
   const chooser = new CodecChooser(workers);
   chooser.setPolicy('adaptive', 'none', 0);
   chooser.acknowledged(wireBytesPerSec, 1e6, false);
-  const codecs = FIGURES.slice(1).map(([codec, level]) => run({ codec, level }));
   for (let i = 0; i < 40; i += 1) {
-    for (const [index, rival] of codecs.slice(1).entries()) {
-      chooser.encoded(MIB, 0, codecs[index] as CodecChunkResult, rival);
-    }
+    for (const [codec, level] of FIGURES.slice(1)) chooser.encoded(MIB, 0, run({ codec, level }));
   }
   return chooser;
 }
@@ -57,8 +57,8 @@ test('poorly compressible data does not make the chooser switch to a weaker code
   const chooser = chooserAt(12.5e6, 2);
   for (let i = 0; i < 60; i += 1) {
     const choice = chooser.best();
-    assert.ok(choice.codec === 'zstd' && choice.level >= 3, `${JSON.stringify(choice)} after ${i}`);
-    chooser.encoded(MIB, 0, run(choice, 0.3), null);
+    assert.equal(choice.codec, 'chain', `after ${i}`);
+    chooser.encoded(MIB, 0, run(choice, 0.3));
   }
 });
 
@@ -67,7 +67,7 @@ test('in any order of the data, adaptive compression sends at most 4 % more than
   // all.
   const parts = Array.from({ length: 300 }, (_, i) => (i % 5 === 0 ? 0 : 0.3 + (i % 13) / 10));
   const bestBytes = parts.reduce(
-    (sum, part) => sum + run({ codec: 'zstd', level: 9 }, part).encodedBytes,
+    (sum, part) => sum + run({ codec: 'chain', level: 2 }, part).encodedBytes,
     0,
   );
   fc.assert(
@@ -77,9 +77,9 @@ test('in any order of the data, adaptive compression sends at most 4 % more than
       chooser.acknowledged(12.5e6, 1e6, false);
       let bytes = 0;
       for (const part of contents) {
-        const { rival, ...choice } = chooser.next();
+        const choice = chooser.next();
         const encoded = run(choice, part);
-        chooser.encoded(MIB, 0, encoded, rival === null ? null : run(rival, part));
+        chooser.encoded(MIB, 0, encoded);
         bytes += encoded.encodedBytes;
       }
       assert.ok(bytes < bestBytes * 1.04, `${bytes} bytes, the best takes ${bestBytes}`);
@@ -89,32 +89,31 @@ test('in any order of the data, adaptive compression sends at most 4 % more than
 
 test('the chooser picks a cheaper codec when encoding gets less CPU time, and a stronger one when it gets more', () => {
   const chooser = chooserAt(12.5e6, 2);
-  assert.equal(chooser.best().level, 9);
+  assert.equal(nameOf(chooser.best()), 'chain:2');
   const encode = (chunks: number, share: number): void => {
     for (let i = 0; i < chunks; i += 1) {
       const encoded = run(chooser.best());
-      chooser.encoded(MIB, encoded.cpuUs / share, encoded, null);
+      chooser.encoded(MIB, encoded.cpuUs / share, encoded);
     }
   };
   encode(200, 0.25);
-  assert.equal(chooser.best().level, 3);
+  assert.equal(nameOf(chooser.best()), 'chain:1');
   encode(200, 0.03);
   assert.equal(chooser.best().codec, 'lz4');
   encode(200, 1);
-  assert.equal(chooser.best().level, 9);
+  assert.equal(nameOf(chooser.best()), 'chain:2');
 });
 
 test('the codec gets cheaper while the link waits for data, and stronger while the link is saturated', () => {
   const after = (chooser: CodecChooser, chunks: number, isLinkFull: boolean): string => {
     for (let i = 1; i < chunks; i += 1) chooser.next(isLinkFull);
-    const { codec, level } = chooser.next(isLinkFull);
-    return `${codec}:${level}`;
+    return nameOf(chooser.next(isLinkFull));
   };
   const slow = chooserAt(12.5e6, 2);
-  assert.equal(slow.next().level, 9);
-  assert.equal(after(slow, 8, false), 'zstd:6');
+  assert.equal(nameOf(slow.next()), 'chain:2');
+  assert.equal(after(slow, 8, false), 'chain:1');
   assert.equal(after(slow, 1000, false), 'zstd:1', 'a slow link never gets LZ4 this way');
-  assert.equal(after(slow, 32, true), 'zstd:9', 'a long wait is not held against the link');
+  assert.equal(after(slow, 32, true), 'chain:2', 'a long wait is not held against the link');
   const fast = chooserAt(450e6, 2);
   assert.equal(fast.best().codec, 'lz4');
   assert.equal(after(fast, 100, false), 'lz4:1');
@@ -122,12 +121,16 @@ test('the codec gets cheaper while the link waits for data, and stronger while t
 });
 
 test('a slow, strong codec is used only while enough data is queued to keep the link busy', () => {
-  const levelsAt = (wireBytesPerSec: number): number[] =>
-    [0, 300e3, 1.2e6, 4e6].map(
-      (bytes) => chooserAt(wireBytesPerSec, 2).next(undefined, bytes).level,
+  const codecsAt = (wireBytesPerSec: number): string[] =>
+    [0, 300e3, 1.2e6, 4e6].map((bytes) =>
+      nameOf(chooserAt(wireBytesPerSec, 2).next(undefined, bytes)),
     );
-  assert.deepEqual(levelsAt(25e6), [1, 1, 3, 6]);
-  assert.deepEqual(levelsAt(1e6), [12, 12, 12, 12], 'on a slow wire, every byte counts for more');
+  assert.deepEqual(codecsAt(25e6), ['zstd:1', 'zstd:1', 'zstd:3', 'chain:1']);
+  assert.deepEqual(
+    codecsAt(1e6),
+    Array(4).fill('chain:2'),
+    'on a slow wire, every byte counts for more',
+  );
 });
 
 test('the chooser picks zstd instead of LZ4 while enough data is queued to keep the link busy', () => {
@@ -136,35 +139,34 @@ test('the chooser picks zstd instead of LZ4 while enough data is queued to keep 
 });
 
 test('a full send queue does not select a stronger codec while the link runs far below its known rate', () => {
-  const levelAt = (bytesPerSec: number): number => {
+  const codecAt = (bytesPerSec: number): string => {
     const chooser = new CodecChooser(2);
     chooser.setPolicy('adaptive', 'none', 0, 30e6);
     chooser.acknowledged(bytesPerSec, 1e6, false);
     for (let i = 0; i < 100; i += 1) chooser.next(true);
-    return chooser.next().level;
+    return nameOf(chooser.next());
   };
-  assert.deepEqual([29e6, 15e6].map(levelAt), [12, 1]);
+  assert.deepEqual([29e6, 15e6].map(codecAt), ['chain:2', 'zstd:1']);
 });
 
 test("the first chunk's codec is chosen for the policy's link rate, until a slower rate is measured", () => {
   const chooser = new CodecChooser(2);
   const firstAt = (wireBytesPerSec: number): string => {
     chooser.setPolicy('adaptive', 'none', 0, wireBytesPerSec);
-    const { codec, level } = chooser.next();
-    return `${codec}:${level}`;
+    return nameOf(chooser.next());
   };
-  assert.deepEqual([30e6, 118e6, 390e6].map(firstAt), ['zstd:9', 'zstd:3', 'zstd:1']);
+  assert.deepEqual([30e6, 118e6, 390e6].map(firstAt), ['chain:2', 'zstd:3', 'zstd:1']);
   chooser.acknowledged(390e6, 1e6, false);
   firstAt(390e6);
   chooser.acknowledged(30e6, 1e6, false);
-  assert.equal(chooser.best().level, 9);
+  assert.equal(nameOf(chooser.best()), 'chain:2');
 });
 
 test('a CPU-starved host still compresses for a link known to be slow, and stops once the link proves fast', () => {
   const chooser = new CodecChooser(2);
   chooser.setPolicy('adaptive', 'none', 0, 118e6);
   const lz4 = run({ codec: 'lz4', level: 1 });
-  for (let i = 0; i < 200; i += 1) chooser.encoded(MIB, lz4.cpuUs / 0.02, lz4, null);
+  for (let i = 0; i < 200; i += 1) chooser.encoded(MIB, lz4.cpuUs / 0.02, lz4);
   assert.equal(chooser.best().codec, 'lz4');
   chooser.acknowledged(1180e6, 1e6, false);
   assert.equal(chooser.best().codec, 'none');
@@ -182,14 +184,14 @@ test('a two-second stall of the host does not drop the codec below zstd level 3'
       const encode = (stolen: number, wait: number): void => {
         const encoded = run(chooser.best());
         const cpuUs = encoded.cpuUs + stolen;
-        chooser.encoded(MIB, cpuUs + wait, { ...encoded, cpuUs }, null);
+        chooser.encoded(MIB, cpuUs + wait, { ...encoded, cpuUs });
       };
       for (let i = 0; i < before; i += 1) encode(0, 0);
       // The stall hits one chunk on each of the two workers.
       encode(stolenUs, waitUs);
       encode(stolenUs, waitUs);
       const { codec, level } = chooser.best();
-      assert.ok(codec === 'zstd' && level >= 3, `${codec}:${level} after ${before} chunks`);
+      assert.ok(codec === 'chain' || level >= 3, `${codec}:${level} after ${before} chunks`);
     }
   }
 });
@@ -199,7 +201,7 @@ test('slower links get stronger codecs, and a very fast link gets no compression
     const { codec, level } = chooserAt(rate, 2).best();
     return `${codec}:${level}`;
   });
-  assert.deepEqual(chosen, ['none:0', 'lz4:1', 'zstd:1', 'zstd:3', 'zstd:6', 'zstd:12']);
+  assert.deepEqual(chosen, ['none:0', 'lz4:1', 'zstd:2', 'zstd:3', 'chain:1', 'chain:2']);
 });
 
 test('the chosen codec gives within 3 % of the best throughput for each link rate and number of workers', () => {
@@ -221,21 +223,21 @@ test('incompressible data is sent uncompressed even on a slow link, until compre
   chooser.acknowledged(12.5e6, 1e6, false);
   const encode = (part: number, chunks: number): void => {
     for (let i = 0; i < chunks; i += 1) {
-      const { rival, ...choice } = chooser.next();
-      chooser.encoded(MIB, 0, run(choice, part), rival === null ? null : run(rival, part));
+      const choice = chooser.next();
+      chooser.encoded(MIB, 0, run(choice, part));
     }
   };
   encode(0, 80);
   assert.equal(chooser.best().codec, 'none');
   encode(1, 4);
-  assert.equal(chooser.best().codec, 'zstd');
+  assert.equal(chooser.best().codec, 'chain');
 });
 
 test('an underused link makes the chooser try cheaper codecs, and a saturated link resets its rate estimate', () => {
   const chooser = chooserAt(12.5e6, 2);
-  assert.equal(chooser.best().level, 9);
+  assert.equal(nameOf(chooser.best()), 'chain:2');
   for (let i = 0; i < 300; i += 1) chooser.acknowledged(10e6, 1e6, true);
-  assert.equal(chooser.best().level, 9, 'that it was asked for little says nothing');
+  assert.equal(nameOf(chooser.best()), 'chain:2', 'that it was asked for little says nothing');
   for (let i = 0; i < 400; i += 1) {
     const [, , rate, ratio] = figuresOf(chooser.best());
     // The link carries everything that two workers can produce.
@@ -243,18 +245,40 @@ test('an underused link makes the chooser try cheaper codecs, and a saturated li
   }
   assert.equal(chooser.best().codec, 'none');
   for (let i = 0; i < 40; i += 1) chooser.acknowledged(12.5e6, 1e6, false);
-  assert.equal(chooser.best().level, 9);
+  assert.equal(nameOf(chooser.best()), 'chain:2');
 });
 
-test('adaptive mode occasionally tries a neighbouring compression level on the same data, and fixed mode never does', () => {
+test('a fixed policy always gets its codec', () => {
   const chooser = chooserAt(25e6, 2);
-  const turns = Array.from({ length: 100 }, () => chooser.next());
-  assert.ok(turns.every(({ level }) => level === 6));
-  const rivals = turns.flatMap(({ rival }) => (rival === null ? [] : [rival.level]));
-  assert.deepEqual([...new Set(rivals)].sort(), [3, 9]);
   chooser.setPolicy('fixed', 'zstd', 3);
-  for (let i = 0; i < 100; i += 1) {
-    assert.deepEqual(chooser.next(), { codec: 'zstd', level: 3, rival: null });
+  for (let i = 0; i < 100; i += 1) assert.equal(nameOf(chooser.next()), 'zstd:3');
+});
+
+/** The bytes that `pages` take in chunks of 64 KiB. Each is also decoded and compared. */
+function bytesWith(codec: 'zstd' | 'chain', level: number, pages: Uint8Array): number {
+  const policy = { kind: 'fixed', codec, level } as const;
+  return encodeSample({ pages, policy, chunkBytes: 2 ** 16, wireBytesPerSec: 0 }).wireBytes;
+}
+
+test('a chain finds what earlier chunks held, also after one that did not shrink', () => {
+  const text = Buffer.from(randomBytes(MIB / 2).toString('hex'));
+  // Its bytes are uneven enough not to look random, yet too even for zstd.
+  const stubborn = randomBytes(2 ** 16).map((byte) => (byte < 22 ? byte + 22 : byte));
+  const pages = Buffer.concat([text, stubborn, text, text, text, text]);
+  const bytes = bytesWith('chain', 1, pages);
+  assert.ok(bytes < 0.5 * bytesWith('zstd', 3, pages), `${bytes} bytes`);
+});
+
+test('in a chain, objects that point to their neighbours take next to nothing', () => {
+  for (const unitBytes of [1, 8]) {
+    const heap = Buffer.alloc(4 * MIB);
+    for (let at = 0; at < heap.length; at += 24) {
+      // The pages are scattered, as a guest's are.
+      const address = 0x7000_0000 + ((Math.floor(at / 4096) * 7919) % 65536) * 4096 + (at % 4096);
+      heap.writeUInt32LE((address + 24) / unitBytes, at + 12);
+    }
+    const bytes = bytesWith('chain', 1, heap);
+    assert.ok(bytes < 0.2 * bytesWith('zstd', 3, heap), `${bytes} bytes in units of ${unitBytes}`);
   }
 });
 

@@ -22,6 +22,7 @@ import type {
 } from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { until } from '../util/until.ts';
 import {
   assertEqualMemory,
   DIGEST_KEY,
@@ -36,6 +37,7 @@ const POLICIES: readonly CodecPolicy[] = [
   { kind: 'fixed', codec: 'zstd', level: 1 },
   { kind: 'fixed', codec: 'zstd', level: 9 },
   { kind: 'adaptive' },
+  { kind: 'fixed', codec: 'chain', level: 1 },
 ];
 
 test('random and zero pages arrive bit-exact under every codec policy, with at most 3% overhead', async () => {
@@ -166,9 +168,9 @@ test('where hashes do not fit for every page, half go to the first pages and hal
   }
 });
 
-for (const peerReadsDeltas of [true, false]) {
-  test(`unchanged pages take a few bytes, and repair memory that differs, for a peer that reads ${peerReadsDeltas ? '' : 'no '}deltas`, async (t) => {
-    const world = await World.start({ kind: 'adaptive', peerReadsDeltas }, { isCoarse: true });
+for (const isPeerCurrent of [true, false]) {
+  test(`unchanged pages take a few bytes, and repair memory that differs, for a peer that reads ${isPeerCurrent ? '' : 'no '}deltas`, async (t) => {
+    const world = await World.start({ kind: 'adaptive', isPeerCurrent }, { isCoarse: true });
     t.after(() => world.close());
     world.write(0, randomBytes(8 * MIB));
     const first = await world.send();
@@ -177,7 +179,7 @@ for (const peerReadsDeltas of [true, false]) {
     const second = await world.send();
     assert.deepEqual(
       [second.duplicatePages, second.deltaPages, world.refusedPages()],
-      [2047, peerReadsDeltas ? 1 : 0, 1],
+      [2047, isPeerCurrent ? 1 : 0, 1],
     );
     assert.ok(second.wireBytes - first.wireBytes < 2048 * 24, JSON.stringify(second));
   });
@@ -242,7 +244,7 @@ test('memory arrives intact although policies change between and during batches 
       }
       const sent = world.send();
       world.pair.source.setCodecPolicy(
-        round % 3 === 0 ? { kind: 'raw' } : (POLICIES[round % 4] as CodecPolicy),
+        round % 3 === 0 ? { kind: 'raw' } : (POLICIES[round % POLICIES.length] as CodecPolicy),
       );
       if (round % 4 === 1) world.pair.streams[round % 3]?.close();
       await sent;
@@ -251,6 +253,38 @@ test('memory arrives intact although policies change between and during batches 
   } finally {
     world.close();
   }
+});
+
+for (const isPeerCurrent of [true, false]) {
+  test(`a slow link chains its chunks ${isPeerCurrent ? 'for a current peer' : 'never for 0.3.0'}`, async (t) => {
+    const world = await World.start({ kind: 'adaptive', isPeerCurrent, wireBytesPerSec: 1e6 });
+    t.after(() => world.close());
+    world.pair.source.setMaxBandwidth(16 * MIB);
+    const text = Buffer.from(randomBytes(MIB).toString('hex'));
+    const sent = [];
+    for (let round = 0; round < 5; round += 1) {
+      // Shifted, so that no page is a copy of another.
+      for (let i = 0; i < 4; i += 1) world.write(2 * i * MIB, text.subarray(1 + 4 * round + i));
+      sent.push((await world.send()).wireBytes);
+    }
+    const lastBytes = (sent[4] ?? 0) - (sent[3] ?? 0);
+    assert.equal(lastBytes < 3.5 * MIB, isPeerCurrent, `${lastBytes} bytes`);
+  });
+}
+
+test('chained chunks arrive intact over streams that overtake each other and fail', async (t) => {
+  const world = await World.start({ kind: 'fixed', codec: 'chain', level: 1 }, { streams: 6 });
+  t.after(() => world.close());
+  world.pair.source.setMaxBandwidth(32 * MIB);
+  const text = textOf(14 * MIB);
+  for (let round = 0; round < 6; round += 1) {
+    world.write(0, text.subarray(round * MIB, (round + 8) * MIB));
+    const sent = world.send();
+    await until(() => world.pair.source.counters().chunksSent > 8 * round + 2);
+    world.pair.streams[round - 1]?.close();
+    await sent;
+  }
+  assert.equal(world.refusedPages(), 0);
 });
 
 test("a transfer with profile v1 uses one stream, whole pages and zstd, regardless of the link's settings", async () => {

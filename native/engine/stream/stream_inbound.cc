@@ -41,6 +41,8 @@ bool Stream::DecodeChunk(Buffer* buffer, DecodedChunk* decoded) {
     return loop()->byte_codec().Decompress(frame_, buffer->payload);
   }
   if (frame_.type != FrameType::kChunkPages || IsPlain(frame_, buffer->map())) return true;
+  // Only the receiver knows when it is this chunk's turn.
+  if (frame_.codec() == Codec::kChain) return true;
   Engine::Unlocked unlocked(engine_);
   decoded->records = decoded->decoder->Decode(frame_, buffer->map(), buffer->payload);
   return decoded->records != nullptr;

@@ -176,28 +176,38 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
                         const DecodedChunk& decoded_chunk) {
   DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
              "a chunk's header matches the transfer that receives it");
-  DWCP_CHECK(header.codec() == Codec::kNone || decoded_chunk.records != nullptr,
+  if (header.codec() == Codec::kChain) {
+    TakeChained(header, buffer, decoded_chunk.decoder);
+    return false;
+  }
+  const bool is_plain = decoded_chunk.records == nullptr;
+  DWCP_CHECK(!is_plain || IsPlain(header, buffer->map()),
              "a chunk is decoded before it is written");
+  Write(header, buffer->map(), is_plain ? buffer->payload : decoded_chunk.records,
+        decoded_chunk.decoder);
+  return false;
+}
+
+void PageReceiver::Write(const FrameHeader& header, const MapEntry* map, const uint8_t* records,
+                         PageDecoder* decoder) {
   // Before the pages are verified, so that the peer cannot change them afterwards.
   CloseWindow(header.seq);
   Arrival chunk;
   chunk.seq = header.seq;
-  const StorageReaders readers = decoded_chunk.records == nullptr ? StorageReaders{} : Storage();
+  const StorageReaders readers = IsPlain(header, map) ? StorageReaders{} : Storage();
   {
     Engine::Unlocked unlocked(link_->engine());
-    chunk.map.assign(buffer->map(), buffer->map() + header.map_entries);
-    const bool is_plain = decoded_chunk.records == nullptr;
+    chunk.map.assign(map, map + header.map_entries);
     const bool is_zero_copy = header.type == FrameType::kChunkZeroCopy;
-    const uint8_t* source = is_plain ? buffer->payload : decoded_chunk.records;
+    const uint8_t* source = records;
     const uint8_t* const source_end =
         source + (is_zero_copy ? header.encoded_bytes : header.raw_bytes);
     for (uint32_t i = 0; i < header.map_entries; i++) {
-      const MapEntry entry = buffer->map()[i];
+      const MapEntry entry = map[i];
       const uint64_t end = entry.first_page + uint64_t{entry.count()};
       if (MayBeMissing(entry.kind())) {
-        DWCP_CHECK(!is_plain, "records are checked before they are written");
         for (uint64_t page = entry.first_page; page < end; page++) {
-          uint8_t* built = decoded_chunk.decoder->page();
+          uint8_t* built = decoder->page();
           WriteResult write_result;
           if (entry.kind() == EntryKind::kKnown) {
             ContentHash hash;
@@ -249,7 +259,6 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
   } else {
     Wait(std::move(chunk));
   }
-  return false;
 }
 
 void PageReceiver::Finish(const Arrival& chunk) {

@@ -89,6 +89,7 @@ void PageSender::AddBatch(const PageSet& pages) {
 }
 
 void PageSender::Tick(uint64_t now_us) {
+  chains_.Tick(now_us);
   if (references_ == nullptr) return;
   const bool has_pages = !failed_ && batches_.pending_pages() > 0;
   // A chunk with references may still wait for the wire, so the backlog alone would be too little.
@@ -290,7 +291,8 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max())
     chooser.AdjustBias(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
-  const CodecTrial trial = chooser.Next(backlog);
+  CodecChoice choice = chooser.Next(backlog);
+  ChainEncoder* chain = chains_.Lend(&choice);
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
@@ -313,7 +315,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
       encoder->Add(page, PageBytes(page));
       page = next;
     }
-    built = encoder->Finish(trial, buffer->payload);
+    built = encoder->Finish(choice, chain, buffer->payload);
     buffer->payload_bytes = built.encoded_bytes;
     buffer->raw_bytes = built.raw_bytes;
     buffer->page_count = built.pages();
@@ -324,6 +326,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     took_us = Engine::NowUs() - start_us;
   }
   buffer->writers--;
+  chains_.Return(chain);
   if (failed_) {
     if (buffer->released) link_->pool().Give(buffer);
     return;
@@ -331,7 +334,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   link_->counters().region_copied_bytes += built.raw_bytes;
   // Small or incompressible chunks are not useful measurements of a codec.
   if (!built.random && built.raw_bytes >= chunk_bytes / 2) {
-    chooser.Encoded(trial, built.Cost(cpu_us), built.RivalCost(cpu_us), took_us);
+    chooser.Encoded(choice, {built.raw_bytes, built.encoded_bytes, cpu_us}, took_us);
   }
   const uint32_t pages = built.pages();
   pages_per_chunk_ = page < slice.end ? pages : std::min(pages * 2, kEncodedPagesPerChunkMax);

@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "codec/chain_pool.h"
 #include "codec/chooser.h"
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
@@ -45,7 +46,8 @@ struct ReceiveCounters {
   uint64_t refused_pages = 0;
 };
 
-// The decoded records of a verified chunk. `records` is null if the chunk needed no decoding.
+// The decoded records of a verified chunk. `records` is null if the chunk needed no decoding, or is
+// part of a chain.
 struct DecodedChunk {
   const uint8_t* records = nullptr;
   PageDecoder* decoder = nullptr;
@@ -226,6 +228,7 @@ class PageSender final : public Sender {
   uint32_t pages_per_chunk_ = 0;
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
+  ChainPool chains_;
   uint32_t hashed_pages_max_ = PageHistory::kHashedPagesMax;
   std::shared_ptr<PageHistory> history_;
   // Digests of the pages already sent. Where writes are tracked per huge page, most pages reported
@@ -324,6 +327,9 @@ class PageReceiver final : public Receiver {
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
   bool ReadsInPlace() const;
+  // Writes a claimed chunk from its checked `records`. Releases the lock meanwhile.
+  void Write(const FrameHeader& header, const MapEntry* map, const uint8_t* records,
+             PageDecoder* decoder);
   // Ends the write access of chunk `seq`. Releases the lock meanwhile.
   void CloseWindow(uint64_t seq);
   // Requires the page's lock. Returns false for a stale version; otherwise the caller writes the
@@ -383,6 +389,20 @@ class PageReceiver final : public Receiver {
   void Wait(Arrival chunk);
   void OnWakeup();
 
+  struct ChainedChunk {
+    FrameHeader header;
+    std::vector<MapEntry> map;
+    std::vector<uint8_t> payload;
+  };
+  struct Chain {
+    ChainDecoder decoder;
+    bool is_decoding = false;
+    uint32_t next_number = 0;
+    std::map<uint32_t, ChainedChunk> waiting;  // by their number in the chain
+  };
+  void TakeChained(const FrameHeader& header, Buffer* buffer, PageDecoder* decoder);
+
+  std::array<Chain, kChainsMax> chains_;
   // Reading threads share the wakeup, because they may outlive the engine.
   std::shared_ptr<const Wakeup> wakeup_;
   std::unique_ptr<WakeupWatch> wakeup_watch_;

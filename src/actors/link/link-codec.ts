@@ -27,7 +27,7 @@ export class LinkCodecSelector {
   readonly #migrationIdsForcingEncoding = new Set<string>();
   #settings: CodecSettings;
   #bulk: BulkLink | null = null;
-  #peerReadsDeltas = false;
+  #isPeerCurrent = false;
   #activeProbe: { readonly probe: BandwidthProbe; readonly startedAtUs: number } | null = null;
 
   constructor(links: LinksOptions, peer: string, mode: LinkMode) {
@@ -39,7 +39,7 @@ export class LinkCodecSelector {
   /** Takes a new bulk link. What was learned over the last one is kept. */
   prepare(bulk: BulkLink, protocolVersion: number): void {
     this.#bulk = bulk;
-    this.#peerReadsDeltas = protocolVersion > PROTOCOL_VERSION_OF_0_3_0;
+    this.#isPeerCurrent = protocolVersion > PROTOCOL_VERSION_OF_0_3_0;
     this.#applyCodecPolicy();
   }
 
@@ -121,7 +121,7 @@ export class LinkCodecSelector {
     return {
       ...this.#settings,
       networkBytesPerSec,
-      peerReadsDeltas: this.#peerReadsDeltas,
+      isPeerCurrent: this.#isPeerCurrent,
       isEncodingForced: this.#migrationIdsForcingEncoding.size > 0,
     };
   }

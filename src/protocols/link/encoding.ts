@@ -26,7 +26,7 @@ export interface EncodingFacts {
   readonly limitBytesPerSec: number;
   /** A migration that does not converge has asked for encoding. */
   readonly isEncodingForced: boolean;
-  readonly peerReadsDeltas: boolean;
+  readonly isPeerCurrent: boolean;
 }
 
 /** About what one core encodes. A wire that carries more gains little, and loses zero-copy. */
@@ -44,7 +44,7 @@ export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
   );
   return {
     kind: 'adaptive',
-    peerReadsDeltas: facts.peerReadsDeltas,
+    isPeerCurrent: facts.isPeerCurrent,
     ...(wireRate < Infinity && { wireBytesPerSec: wireRate }),
   };
 }

@@ -12,7 +12,7 @@ const FRESH: EncodingFacts = {
   networkBytesPerSec: null,
   limitBytesPerSec: 0,
   isEncodingForced: false,
-  peerReadsDeltas: true,
+  isPeerCurrent: true,
 };
 
 /** `raw`, or the wire's rate in MB/s. */
