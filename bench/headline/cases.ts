@@ -137,7 +137,7 @@ export const CASES = {
     {
       ...againstBest(workload, 'PostgreSQL with 120,000 orders, which pgbench updates at random', {
         guest: 'busy PostgreSQL',
-        megabitsPerSec: 50,
+        megabitsPerSec: 30,
         tunings: [9, 12].map((level) => shrinking(3, throttled(zstd(CHANNELS, level), 99))),
       }),
       ratioMax: 0.7,
