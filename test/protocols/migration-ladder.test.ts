@@ -251,7 +251,7 @@ describe('escalation of convergence measures', () => {
     assert.deepEqual(compressed.helps, [{ type: 'compress' }]);
     const slowed = run({ ...HOPELESS, throttlePercentMax: 99 });
     assert.equal(slowed.decision.action, 'stopAndCopy');
-    assert.deepEqual(slowed.helps.slice(2), [{ type: 'throttle', percent: 98 }]);
+    assert.deepEqual(slowed.helps.slice(2), [{ type: 'throttle', percent: 95 }]);
   });
 
   it('neither throttles the VM nor raises the downtime limit if the operator allows neither', () => {

@@ -42,8 +42,12 @@ const TARGET_DIRTY_RATIO = 0.5;
 const LOST_WORK_FACTOR = 1.1;
 /** A throttle that works is changed only if the guest's speed should change by this factor. */
 const ADJUSTMENT_FACTOR_MIN = 2;
-/** A sampled load below this shows that the throttle is strong enough. */
-const CALM_LOAD_MAX = 0.1;
+/**
+ * A slower guest spends most of its time on being stopped and resumed, and no longer answers. So it
+ * is slowed further only until each round leaves the second share.
+ */
+const RESPONSIVE_SPEED_MIN = 0.05;
+const UNRESPONSIVE_DIRTY_RATIO = 1 / 3;
 /** A guest whose load comes and goes could otherwise keep its migration from ever ending. */
 const EASINGS_MAX = 3;
 /** A throttle is tightened after a round that left more than this share. */
@@ -122,7 +126,7 @@ export class ThrottlePolicy {
     const isCalm =
       isLong &&
       cost.writes !== undefined &&
-      recentLoad(cost.writes, cost.elapsedUs / 2) < CALM_LOAD_MAX;
+      recentLoad(cost.writes, cost.elapsedUs / 2) < TARGET_DIRTY_RATIO;
     const mayTighten = isTooWeak || (isLong && speedFactor <= 1 / ADJUSTMENT_FACTOR_MIN);
     if (speedFactor < 1 && mayTighten && (cost.isStalled || !isCalm))
       return { isDoubtful: true, percent };
@@ -157,7 +161,8 @@ export class ThrottlePolicy {
    */
   #percentFor(load: number): number {
     const forLostWork = (LOST_WORK_FACTOR - 1) / Math.max(0, LOST_WORK_FACTOR * load - 1);
-    const speed = Math.min(1, TARGET_DIRTY_RATIO / load, forLostWork);
+    const forAnswers = Math.min(RESPONSIVE_SPEED_MIN, UNRESPONSIVE_DIRTY_RATIO / load);
+    const speed = Math.min(1, TARGET_DIRTY_RATIO / load, Math.max(forLostWork, forAnswers));
     return Math.min(this.#percentMax, 100 - Math.floor(100 * speed));
   }
 
