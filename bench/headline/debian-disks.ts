@@ -76,7 +76,7 @@ export async function withFreshDisk(
 }
 
 /** Whoever reads the file must wait for the storage. Resolves with the pages that are still cached. */
-async function dropFromPageCache(path: string): Promise<number> {
+export async function dropFromPageCache(path: string): Promise<number> {
   await run('dd', [`if=${path}`, 'iflag=nocache', 'count=0']);
   const { stdout } = await run('fincore', ['--noheadings', '--output', 'PAGES', path]);
   return Number(stdout);

@@ -13,7 +13,7 @@ import {
   writerVm,
 } from '../migration/qemu-vm.ts';
 import { FILL_PERCENT, type GuestName } from './cases.ts';
-import { withFreshDisk } from './debian-disks.ts';
+import { dropFromPageCache, withFreshDisk } from './debian-disks.ts';
 import { DEBIAN_GUESTS, type DebianGuestName } from './debian-guests.ts';
 import { type DebianFiles, debianObserver, savedDebian } from './debian-vm.ts';
 import { cachedGuest, ingredientsOf, sourceOf, versionOf } from './guest-cache.ts';
@@ -102,10 +102,14 @@ export async function debianGuests(
     const saved = await savedDebian(guest.role, files, directory, () =>
       onNote(`booting and filling the ${guest.role.name} guest (once)`),
     );
-    guests[guestName] = async (name) => ({
-      vm: await withFreshDisk(saved.vm, guest.layout, saved.directory, directory),
-      createObserver: () => debianObserver(guest, serialPath(directory, name)),
-    });
+    guests[guestName] = async (name) => {
+      // An earlier run may have left an overlay's base there.
+      await dropFromPageCache(files.disk);
+      return {
+        vm: await withFreshDisk(saved.vm, guest.layout, saved.directory, directory),
+        createObserver: () => debianObserver(guest, serialPath(directory, name)),
+      };
+    };
   }
   return guests;
 }
