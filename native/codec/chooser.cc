@@ -66,7 +66,7 @@ constexpr double kBiasStep = 1.0 / 8, kBiasMax = 2;
 constexpr double kBusyShare = 0.75;
 // A codec is affordable while the backlog keeps the wire busy for as long as this many chunks take.
 constexpr double kReserveChunks = 4;
-// Below this rate, the backlog does not bound the choice of a codec.
+// Below this rate, the backlog lasts long enough to decide the codec by itself.
 constexpr double kSlowLinkRate = 20e6;
 constexpr double kAlwaysCompressedBelow = kLz4.rate / 2;
 // One thread of zstd can fill a link below this rate.
@@ -161,22 +161,28 @@ size_t CodecChooser::BiasedStep() const {
   return static_cast<size_t>(std::clamp<double>(step, kLz4Step, LadderOf(policy_).size() - 1));
 }
 
-// A thorough codec saves a few percent of a chunk's time on the wire. That is lost many times over
+// A thorough codec saves a part of a chunk's time on the wire. That is lost many times over
 // if the wire runs dry meanwhile, as it would at the start of every round. So the backlog bounds
 // the choice, from below too: LZ4 adds a third to the bytes, and pays only if the wire needs them.
-size_t CodecChooser::StepInTime(size_t step, uint64_t backlog_bytes) const {
-  if (wire_rate_ < kSlowLinkRate) return step;
+size_t CodecChooser::StepInTime(uint64_t backlog_bytes) const {
   const double backlog_sec = static_cast<double>(backlog_bytes) / wire_rate_;
   const auto is_affordable = [&](size_t each) {
     return kReserveChunks * kUsualBytes / (Of(each).rate * CpuShare()) <= backlog_sec;
   };
-  while (step > kZstdStep && !is_affordable(step)) step--;
+  size_t step = BiasedStep(), least = kZstdStep;
+  // A slow wire's queue takes a second to fill or drain, and the bias would swing from one end of
+  // the ladder to the other. The strongest affordable codec instead settles between two neighbours.
+  if (const size_t best = BestStep(); wire_rate_ < kSlowLinkRate && best >= kZstdStep) {
+    step = LadderOf(policy_).size() - 1;
+    least = std::max(least, best - 1);
+  }
+  while (step > least && !is_affordable(step)) step--;
   return step == kLz4Step && is_wire_busy_ && is_affordable(kZstdStep) ? kZstdStep : step;
 }
 
 CodecChoice CodecChooser::Next(std::optional<uint64_t> backlog_bytes) {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return Best();
-  const size_t step = backlog_bytes ? StepInTime(BiasedStep(), *backlog_bytes) : BiasedStep();
+  const size_t step = backlog_bytes ? StepInTime(*backlog_bytes) : BiasedStep();
   // Without compression nothing gets measured, and LZ4 saves nothing on some content that zstd can
   // compress.
   const bool is_incompressible = Of(kZstdStep).ratio < kRatioMin;

@@ -15,7 +15,7 @@ class CodecChooser {
 
   void SetPolicy(const CodecPolicy& policy);
   const CodecPolicy& policy() const { return policy_; }
-  // Returns the codec for the next chunk. `backlog_bytes` are encoded, and not acknowledged yet.
+  // Returns the codec for the next chunk. `backlog_bytes` are encoded, and wait for the wire.
   CodecChoice Next(std::optional<uint64_t> backlog_bytes = {});
   // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
   // them. Next is biased to stronger or cheaper codecs than Best, until neither waits.
@@ -50,7 +50,7 @@ class CodecChooser {
   Estimate Of(size_t step) const;
   size_t BestStep() const;
   size_t BiasedStep() const;
-  size_t StepInTime(size_t step, uint64_t backlog_bytes) const;
+  size_t StepInTime(uint64_t backlog_bytes) const;
 
   CodecPolicy policy_;
   uint32_t workers_;

@@ -23,6 +23,8 @@ class StagingTarget {
   uint64_t BytesPerStream(uint64_t streams) const {
     return std::max(kThreadChunks * chunk_bytes_, BusyBytes() / streams) + path_bytes_;
   }
+  // What the path itself holds while it is full.
+  uint64_t in_flight_bytes() const { return path_bytes_ / 2; }
   // How many I/O threads serve the link's streams.
   void SetThreads(uint64_t threads) { threads_ = threads; }
   // `acked_bytes` is the link's running total. `rtt_us` is the kernel's minimum RTT, which excludes

@@ -145,6 +145,7 @@ class Link {
   bool ReencryptIfStale(Buffer* buffer);
   // How many chunks a sender may have built, or be building, ahead of the streams.
   size_t ahead_max() const { return streams_.size() + 2 * encoders_; }
+  uint64_t in_flight_bytes() const { return staging_target_.in_flight_bytes(); }
   uint32_t encoders() const { return encoders_; }
   // The sender that an encode worker serves next; null if none has work and an open window.
   Sender* NextToEncode();

@@ -27,7 +27,7 @@ export interface CodecChooser {
   ): void;
   /**
    * The codec for the next chunk. `isLinkFull` says whether the encoders or the link had to wait, if
-   * either. `backlogBytes` are encoded and not acknowledged yet.
+   * either. `backlogBytes` are encoded, and wait for the wire.
    */
   next(isLinkFull?: boolean, backlogBytes?: number): CodecChoice;
   best(): CodecChoice;

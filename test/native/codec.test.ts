@@ -128,9 +128,28 @@ test('a slow, strong codec is used only while enough data is queued to keep the 
   assert.deepEqual(codecsAt(25e6), ['zstd:1', 'zstd:1', 'zstd:3', 'chain:1']);
   assert.deepEqual(
     codecsAt(1e6),
-    Array(4).fill('chain:2'),
+    ['chain:1', 'chain:2', 'chain:2', 'chain:2'],
     'on a slow wire, every byte counts for more',
   );
+});
+
+test('a slow link whose encoders fall a little short mixes the two strongest codecs, and stays busy', () => {
+  const [wireBytesPerSec, share] = [6.25e6, 0.25];
+  const chooser = chooserAt(wireBytesPerSec, 2);
+  const chosen = new Set<string>();
+  let backlogBytes = 0;
+  for (let i = 0; i < 600; i += 1) {
+    const encoded = run(chooser.next(backlogBytes > 6e6, backlogBytes));
+    const tookUs = encoded.cpuUs / share;
+    chooser.encoded(MIB, tookUs, encoded);
+    const drainedBytes = (wireBytesPerSec * tookUs) / 2e6;
+    if (i >= 300) {
+      assert.ok(backlogBytes > drainedBytes, `the link runs dry at chunk ${i}`);
+      chosen.add(nameOf(encoded));
+    }
+    backlogBytes = Math.max(0, backlogBytes - drainedBytes) + encoded.encodedBytes;
+  }
+  assert.deepEqual([...chosen].sort(), ['chain:1', 'chain:2']);
 });
 
 test('the chooser picks zstd instead of LZ4 while enough data is queued to keep the link busy', () => {

@@ -291,7 +291,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max())
     chooser.AdjustBias(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
-  CodecChoice choice = chooser.Next(backlog);
+  CodecChoice choice = chooser.Next(backlog - std::min(backlog, link_->in_flight_bytes()));
   ChainEncoder* chain = chains_.Lend(&choice);
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
