@@ -38,7 +38,7 @@ test('the sweep yields to new pages, reads all RAM once after the last has arriv
 
   const manyPages = allPages.slice(40, 60);
   arrivals.push(...manyPages);
-  assert.deepEqual(pagesReadIn(1), manyPages);
+  assert.deepEqual(pagesReadIn(1), [0, 1, 2, 3, ...manyPages]);
   assert.deepEqual(pagesReadIn(50), allPages);
   assert.deepEqual(pagesReadIn(50), []);
 

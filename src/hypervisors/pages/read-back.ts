@@ -10,6 +10,8 @@ import { type Completion, type DwcpError, failed, succeeded } from '../../util/e
 import { attempt } from '../../util/steps.ts';
 
 const READ_INTERVAL_MS = 10;
+/** Otherwise a VM that keeps a fast link busy for long would never have its quiet pages read again. */
+const SWEPT_SHARE_MIN = 0.25;
 
 export interface ReadBackOptions {
   readonly host: Pick<PageOperations, 'after' | 'createPageSet'>;
@@ -89,7 +91,8 @@ export class RamReadBack {
   #addSweptPages(pages: PageSet): void {
     const { pageCount, pagesPerTurn = 0 } = this.#options;
     const firstPage = this.#nextSweptPage;
-    const spareCount = Math.max(0, pagesPerTurn - pages.size());
+    const countMin = Math.ceil(pagesPerTurn * SWEPT_SHARE_MIN);
+    const spareCount = Math.max(countMin, pagesPerTurn - pages.size());
     const count = Math.min(spareCount, pageCount - firstPage, this.#unsweptPageCount);
     this.#unsweptPageCount -= count;
     this.#nextSweptPage = (firstPage + count) % pageCount;
