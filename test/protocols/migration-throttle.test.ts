@@ -216,10 +216,10 @@ describe('a source whose VM needs a throttle', () => {
     return { world, steps };
   }
 
-  it('compares its memory first, and reports the throttle', () => {
+  it('compares its memory only once the rest fits, and reports the throttle', () => {
     const { world, steps } = throttledWorld({ canResend: true });
     while (world.advance(0));
-    assert.equal(steps.join(' '), 'round round compare throttle round round stopAndCopy');
+    assert.equal(steps.join(' '), 'round round throttle round round compare round stopAndCopy');
     const { throttledMs, throttledPercent } = world.source.throttleTotals;
     assert.deepEqual([world.settledBy, throttledMs > 0, throttledPercent], ['moved', true, 50]);
   });

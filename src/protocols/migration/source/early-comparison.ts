@@ -2,14 +2,11 @@
  * Compares both hosts' RAM while the VM still runs, once the rest would fit into the downtime. Every
  * page that differs is sent again: most are merely dirty, but this also repairs a write that the
  * tracking missed, and damage at the destination. Rounds then go on until the rest fits again.
- *
- * A VM that needs a throttle is compared before that begins, so that it is not slow meanwhile.
  */
 import type { Digests } from '../../../ports/memory.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { checkDigestsComplete, totalPageCount } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
-import type { ConvergenceRemedy } from '../ladder.ts';
 import { memoryPageCountOf } from '../page-space.ts';
 import { DIGEST_BLOCKS_IN_FLIGHT_MAX, type MigrationMessage } from '../types.ts';
 import { beginAbort } from './abort.ts';
@@ -18,7 +15,7 @@ import {
   takeBlockOfRuns,
   UNSENT_DIGEST_PIECES_MAX,
 } from './digest-blocks.ts';
-import { startNextRound, takeConvergenceMeasure } from './rounds.ts';
+import { startNextRound } from './rounds.ts';
 import { type SourceState, timeoutError } from './state.ts';
 import type { EarlyComparison } from './types.ts';
 
@@ -30,17 +27,13 @@ export function isEarlyComparisonDue(state: SourceState): boolean {
   );
 }
 
-export function beginEarlyComparison(
-  state: SourceState,
-  deferredHelp: ConvergenceRemedy | null,
-): void {
+export function beginEarlyComparison(state: SourceState): void {
   // Rounds go on when the link is back, and lead here again.
   if (state.linkOutage !== null) return;
   state.pendingOperation = 'compareEarly';
   state.progressText = "comparing both hosts' memory while the VM runs";
   state.earlyComparison = {
     serial: (state.earlyComparison?.serial ?? 0) + 1,
-    deferredHelp,
     isDigesting: false,
     nextPageToDigest: 0,
     unsentPieces: [],
@@ -110,8 +103,7 @@ function advance(state: SourceState, comparison: EarlyComparison): void {
     comparison.nextPageToSend += totalPageCount(digests);
     state.send({ type: 'earlyDigests', serial, firstPage, digests });
   }
-  if (comparison.nextPageToSend === endPage && unanswered.size === 0)
-    return finish(state, comparison);
+  if (comparison.nextPageToSend === endPage && unanswered.size === 0) return finish(state);
   state.setTimer('compareEarly', ANSWER_TIMEOUT_US);
   const { isDigesting, nextPageToDigest: firstPage } = comparison;
   if (isDigesting || firstPage === endPage || unsentPieces.length >= UNSENT_DIGEST_PIECES_MAX)
@@ -125,13 +117,12 @@ function advance(state: SourceState, comparison: EarlyComparison): void {
   });
 }
 
-function finish(state: SourceState, { deferredHelp }: EarlyComparison): void {
+function finish(state: SourceState): void {
   state.cancelTimer('compareEarly');
   state.pendingOperation = null;
   state.roundOfEarlyComparison = state.round;
   state.convergenceLadder.forgetRounds();
-  if (deferredHelp === null) startNextRound(state);
-  else takeConvergenceMeasure(state, deferredHelp);
+  startNextRound(state);
 }
 
 /** Each run is a first page and a count. */

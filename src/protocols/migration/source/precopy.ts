@@ -24,7 +24,7 @@ import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { recordOutgoingMigration } from './outgoing-record.ts';
 import { pauseForPostcopy } from './postcopy.ts';
 import { onRepeatedPrepareApplied, reopenTransfer, requestPeerPageHashes } from './reattach.ts';
-import { startNextRound, takeConvergenceMeasure } from './rounds.ts';
+import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, prepareTimeoutUs, type SourceState } from './state.ts';
 import { liftThrottle } from './throttling.ts';
 import type { SourceInput } from './types.ts';
@@ -202,7 +202,7 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
   assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
   state.etaMs = decision.etaMs;
   if (decision.action === 'stopAndCopy' && isEarlyComparisonDue(state))
-    return beginEarlyComparison(state, null);
+    return beginEarlyComparison(state);
   state.progressText = decision.reason;
   state.logDecision(decision.action, decision.reason);
   if (decision.action === 'round') return startNextRound(state);
@@ -212,9 +212,8 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
       : beginAbort(state, decision.error, true);
   }
   if (decision.action === 'help') {
-    return decision.help.type === 'throttle' && isEarlyComparisonDue(state)
-      ? beginEarlyComparison(state, decision.help)
-      : takeConvergenceMeasure(state, decision.help);
+    state.pendingOperation = 'help';
+    return state.emit({ type: 'help', help: decision.help });
   }
   if (decision.action === 'postcopy') {
     state.throttleMeter.set(0, state.nowUs);

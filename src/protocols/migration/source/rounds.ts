@@ -1,5 +1,4 @@
 /** Starts the next pre-copy round if the link is up. */
-import type { ConvergenceRemedy } from '../ladder.ts';
 import type { SourceState } from './state.ts';
 
 /** A request for Ceph's lock waits this long for a client that was killed. */
@@ -19,12 +18,6 @@ export function startNextRound(state: SourceState): void {
   state.pendingOperation = 'round';
   if (state.storageHandover.flushes) state.emit({ type: 'storage', step: 'writeBack' });
   state.emit({ type: 'round' });
-}
-
-/** Answered by the input `helped`, which leads to the next round. */
-export function takeConvergenceMeasure(state: SourceState, help: ConvergenceRemedy): void {
-  state.pendingOperation = 'help';
-  state.emit({ type: 'help', help });
 }
 
 export function onStorageReady(state: SourceState): void {

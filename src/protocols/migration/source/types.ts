@@ -114,8 +114,6 @@ export type OperationWithoutResult =
 /** The progress of a comparison of both hosts' RAM while the VM runs. */
 export interface EarlyComparison {
   readonly serial: number;
-  /** The throttle that waits for the end of the comparison. */
-  readonly deferredHelp: ConvergenceRemedy | null;
   isDigesting: boolean;
   nextPageToDigest: number;
   readonly unsentPieces: DigestRun[][];
