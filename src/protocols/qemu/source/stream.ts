@@ -234,7 +234,12 @@ export class StreamSource {
    */
   #onRunState(status: string): Effects {
     if (isPausedByMigration(status)) {
-      return [...this.#switchover.onQemuBeganSwitchover(status), ...this.#rounds.onQemuPaused()];
+      // QEMU needs each vCPU's thread to save its state.
+      return [
+        ...this.#throttle.lift(),
+        ...this.#switchover.onQemuBeganSwitchover(status),
+        ...this.#rounds.onQemuPaused(),
+      ];
     }
     return this.#switchover.phase === 'copying' ? this.#switchover.recordRunState(status) : [];
   }

@@ -209,3 +209,13 @@ test('a throttle is lifted on request, when the migration ends, and only once th
     assert.ok(isLifted());
   }
 });
+
+test("a throttle is lifted when QEMU pauses the VM for its switchover, but not for an operator's pause", () => {
+  for (const status of ['finish-migrate', 'paused']) {
+    const bench = opened().send({ type: 'throttle', percent: 90 });
+    bench.answer('query-cpus-fast', [{ 'thread-id': 7 }]).answer('throttle');
+    bench.event('STOP').status(status);
+    const isLifted = bench.effects.some(({ type }) => type === 'liftThrottle');
+    assert.equal(isLifted, status === 'finish-migrate');
+  }
+});
