@@ -182,7 +182,7 @@ export interface PlanGoal {
   readonly maxDowntimeCeilingMs?: number | undefined;
   /** As in a single migration. */
   readonly throttlePercentMax?: number | undefined;
-  /** As in a single migration. A held migration never uses post-copy. */
+  /** Allows post-copy for each VM that can use it. A held migration never does. */
   readonly allowPostcopy?: boolean | undefined;
 }
 

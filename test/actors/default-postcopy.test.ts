@@ -6,8 +6,8 @@ import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import {
   buildMigrationParameters,
   describeForMigration,
+  type OptionsWithDefaults,
 } from '../../src/actors/migration/parameters.ts';
-import type { MigrateOptions } from '../../src/api.ts';
 import type { DiskDescription, Guest, VmmGuest } from '../../src/ports/hypervisor.ts';
 import type { QemuLaunch } from '../../src/ports/qemu/launch-data.ts';
 import type { StorageHandover } from '../../src/ports/storage-handover.ts';
@@ -48,7 +48,7 @@ function guestWith(disks: readonly DiskDescription[], cache: 'none' | 'unsafe'):
 }
 
 /** The data path and whether post-copy is allowed, or else why the migration is refused. */
-function planOf(guest: Guest, options: MigrateOptions = { to: 'b' }): string {
+function planOf(guest: Guest, options: OptionsWithDefaults = { to: 'b' }): string {
   let plan = 'no answer';
   runStepsWithoutClock(describeForMigration(guest, options, HOST), (described) => {
     assert.ok(described.ok);
@@ -74,6 +74,13 @@ test("the host's default allows post-copy for a VM whose disks do not rule it ou
 test("a VM with a copied disk or with cache=unsafe migrates as if the host's default were off", () => {
   assert.equal(planOf(guestWith([COPIED_DISK], 'none')), 'direct');
   assert.equal(planOf(guestWith([], 'unsafe')), 'direct');
+});
+
+test("a plan's choice replaces the default, and fails no VM that cannot use post-copy", () => {
+  assert.equal(planOf(guestWith([], 'none'), { to: 'b', postcopyDefault: false }), 'direct');
+  const options = { to: 'b', postcopyDefault: true };
+  assert.equal(planOf(guestWith([], 'none'), options), 'stream, post-copy');
+  assert.equal(planOf(guestWith([COPIED_DISK], 'none'), options), 'direct');
 });
 
 test('an operator who asks for post-copy of such a VM is refused', () => {

@@ -26,15 +26,23 @@ export interface MigrationHostSettings {
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
+export interface OptionsWithDefaults extends MigrateOptions {
+  /**
+   * A plan's choice, which replaces the setting. Unlike `allowPostcopy`, it lets a VM that cannot
+   * use post-copy migrate without it.
+   */
+  readonly postcopyDefault?: boolean | undefined;
+}
+
 export interface DescriptionForMigration extends GuestDescription {
-  /** The host allows post-copy by default, but the VM's disks rule it out. */
+  /** Post-copy is allowed by default, but the VM's disks rule it out. */
   readonly skipsDefaultPostcopy?: boolean;
 }
 
 /** Gets the VM's current description for a migration with these options. */
 export function* describeForMigration(
   guest: Guest,
-  options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect' | 'nvramNeighbor'>,
+  options: OptionsWithDefaults & Pick<MigrationRequestOptions, 'mayGoDirect' | 'nvramNeighbor'>,
   host: MigrationHostSettings,
 ): Steps<DescriptionForMigration> {
   const { vmm } = guest;
@@ -48,12 +56,16 @@ export function* describeForMigration(
   const mayPostcopy =
     options.verify !== 'strict' &&
     ABILITIES_BY_GUEST_KIND[guest.description.kind].postcopy &&
-    (options.allowPostcopy ?? host.view.settings()['migrations.allowPostcopy']);
+    (options.allowPostcopy ?? postcopyDefaultOf(options, host.view.settings()));
   const description = yield* describe(mayPostcopy);
   if (!mayPostcopy || options.allowPostcopy === true) return description;
   // Only a description tells which disks are copied, and by then it has chosen the data path.
   if (yield* disksAllowPostcopy(guest, description)) return description;
   return { ...(yield* describe(false)), skipsDefaultPostcopy: true };
+}
+
+function postcopyDefaultOf(options: OptionsWithDefaults, settings: SettingValues): boolean {
+  return options.postcopyDefault ?? settings['migrations.allowPostcopy'];
 }
 
 /** Storage that cannot be handed over at all is refused later, by the preflight check. */
@@ -68,16 +80,15 @@ function* disksAllowPostcopy(
 export function buildMigrationParameters(
   name: Pick<MigrationParameters, 'migrationId' | 'transferId' | 'epoch'>,
   description: DescriptionForMigration,
-  options: MigrateOptions,
+  options: OptionsWithDefaults,
   settings: SettingValues,
 ): Outcome<MigrationParameters> {
   const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
   const postcopyError = postcopyRefusal(kind, options, disks.length > 0);
-  // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
-  // skipped.
+  // Fail only if the operator explicitly asked for post-copy. As a default it is simply skipped.
   if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
   const isPostcopyDefault =
-    settings['migrations.allowPostcopy'] && !description.skipsDefaultPostcopy;
+    postcopyDefaultOf(options, settings) && !description.skipsDefaultPostcopy;
   const launchJson = encodeLaunch(kind, launch);
   if (launchJson.length > JSON_FIELD_BYTES_MAX)
     return failed(launchConfigTooLargeError(description, launchJson));

@@ -34,7 +34,7 @@ import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { ReceivedGuest } from '../migration/destination-options.ts';
-import type { DescriptionForMigration } from '../migration/parameters.ts';
+import type { DescriptionForMigration, OptionsWithDefaults } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
 import type { GuestState, ManagedGuest } from './managed-guest.ts';
@@ -44,7 +44,7 @@ export interface MigrateCommand {
   readonly guestName: string;
   readonly migrationId: string;
   readonly transferId: number;
-  readonly options: MigrateOptions;
+  readonly options: OptionsWithDefaults;
   /**
    * If true, the migration is queued while either host is at its migration limit. Otherwise it
    * fails with `ERR_DWCP_LIMIT`.

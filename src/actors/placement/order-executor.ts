@@ -124,8 +124,10 @@ export class MigrationOrderExecutor {
       view.settings()['migrations.maxBandwidth'],
     );
     const holdOptions = migration.hold === 'keep' && { hold: true, allowPostcopy: false };
+    const { allowPostcopy, ...convergenceOptions } = convergenceOptionsOf(migration);
     const migrateOptions = {
-      ...convergenceOptionsOf(migration),
+      ...convergenceOptions,
+      ...(allowPostcopy !== undefined && { postcopyDefault: allowPostcopy }),
       ...(maxDowntimeMs > 0 && { maxDowntimeMs }),
       // The VM's own limit may be above the plan's ceiling.
       ...(maxDowntimeMs > (migration.maxDowntimeCeilingMs ?? Infinity) && {
