@@ -95,8 +95,9 @@ test('a source whose agent dies before the comparison ends still keeps its copy'
 test('a VM does not migrate onwards while it may still turn out to differ', async () => {
   const { a, b } = await pairThatDamages();
   const digestBlocks: NodeMessage[] = [];
+  let holdsBlocks = true;
   const tell = (message: NodeMessage) =>
-    message.type === 'envelope' && message.envelope.digestBlock
+    holdsBlocks && message.type === 'envelope' && message.envelope.digestBlock
       ? digestBlocks.push(message)
       : b.actor.tell(message);
   connect(a, { ...b, actor: { ...b.actor, tell } } as TestNode);
@@ -105,6 +106,7 @@ test('a VM does not migrate onwards while it may still turn out to differ', asyn
   const onward = assert.rejects(migrate(b, { to: 'a' }, 'm2', { mayWait: true }), /is paused on b/);
   const { reason } = await until(() => b.view.migrations.get('m2'), 'b takes the request');
   assert.match(reason ?? '', /queued: the VM's last migration is being verified/);
+  holdsBlocks = false;
   for (const block of digestBlocks) b.actor.tell(block);
   await Promise.all([first, onward]);
   assert.deepEqual(states(b), ['paused']);
