@@ -7,7 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { LocalWriters, type LocalWritersDependencies } from '../../src/actors/vms/writers/local.ts';
+import {
+  WriterFinder,
+  type WriterFinderDependencies,
+} from '../../src/actors/vms/writers/search.ts';
 import { realProcessInspector } from '../../src/hypervisors/vmm/volumes/processes.ts';
+import type { StoredSpec } from '../../src/ports/vms.ts';
 import type {
   HostProcess,
   ProcessInspector,
@@ -18,7 +23,7 @@ import { isStorageDaemon } from '../../src/protocols/vms/writers/processes.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { runStepsWithoutClock } from '../../src/util/steps.ts';
+import { call, runStepsWithoutClock } from '../../src/util/steps.ts';
 
 test('the search finds the processes that write to a volume under any name, and none that read it', async (t) => {
   const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-writers-'));
@@ -69,4 +74,29 @@ test('a QEMU on storage that hangs may write to any volume there, but to no othe
   };
   assert.deepEqual(await writersOf('/san/b'), []);
   assert.equal((await writersOf('/hung/link'))[0]?.isUncertain, true);
+});
+
+test('storage that answers late once refuses no adoption, and storage that stays silent does', async () => {
+  const volumes = [{ location: 'rbd:pool/db', servers: [], isShared: false, isShareable: false }];
+  const adopt = (lateAnswers: number): Promise<void> => {
+    const suspect = { pid: 7, startTicks: 1, program: 'kvm', volumes, isUncertain: true };
+    const answer = (value: unknown) => call((done) => done(succeeded(value)));
+    const local = {
+      processes: () => answer([]),
+      writersOf: () => answer(lateAnswers-- > 0 ? [suspect] : []),
+    };
+    const log = { get: () => null, list: () => [], histories: new Map() };
+    const knowledge = {
+      self: 'a',
+      log: () => log,
+      disksOf: () => volumes,
+      isMigrating: () => false,
+      group: () => ({ consensus: { engine: 'pbft' } }),
+    };
+    const finder = new WriterFinder({ local, knowledge } as unknown as WriterFinderDependencies);
+    const spec = { kind: 'libvirt' } as StoredSpec & { kind: 'libvirt' };
+    return toPromise((done) => runStepsWithoutClock(finder.beforeDomainAdoption('db', spec), done));
+  };
+  await adopt(1);
+  await assert.rejects(adopt(Infinity), /whose storage does not answer there/);
 });

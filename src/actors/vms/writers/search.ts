@@ -37,6 +37,8 @@ export interface WriterFinderDependencies extends LocalWritersDependencies {
 
 /** Well below the time that the host which asked for the start waits for it. */
 const ANSWER_TIMEOUT_MS = 5_000;
+/** Sound storage misses a host's short time limits too, if that host is overloaded for a moment. */
+const UNCERTAIN_LOOKS_MAX = 3;
 
 export class WriterFinder {
   readonly #dependencies: WriterFinderDependencies;
@@ -103,20 +105,29 @@ export class WriterFinder {
     if (volumes.length === 0) return;
     this.#searches.add(search);
     try {
-      const answers: HostAnswer[] = [];
-      const peersAnswered = startCall<void>((done) =>
-        forAllDisks(this.#peersToAsk(search), this.#askPeer.bind(this, search, answers), done),
-      );
-      const writers = yield* this.#findHere(vm, volumes, isOwn);
-      yield* peersAnswered;
-      const ownAnswer = { host: knowledge.self, isSilent: false, writers };
-      const refusal = writerRefusal(search, knowledge, [ownAnswer, ...answers]);
+      let answers = yield* this.#askAllHosts(search, isOwn);
+      for (let looks = 1; looks < UNCERTAIN_LOOKS_MAX && answers.some(isUncertain); looks += 1)
+        answers = yield* this.#askAllHosts(search, isOwn);
+      const refusal = writerRefusal(search, knowledge, answers);
       if (refusal !== null) throw refusal;
       this.#forgetEndedStarts();
       this.#passedSearchByVm.set(vm, search);
     } finally {
       this.#searches.delete(search);
     }
+  }
+
+  *#askAllHosts(
+    search: WriterSearch,
+    isOwn?: (process: LocalProcess) => boolean,
+  ): Steps<readonly HostAnswer[]> {
+    const answers: HostAnswer[] = [];
+    const peersAnswered = startCall<void>((done) =>
+      forAllDisks(this.#peersToAsk(search), this.#askPeer.bind(this, search, answers), done),
+    );
+    const writers = yield* this.#findHere(search.vm, search.volumes, isOwn);
+    yield* peersAnswered;
+    return [{ host: this.#dependencies.knowledge.self, isSilent: false, writers }, ...answers];
   }
 
   /** Under PBFT, one host's word must not keep every VM from starting. */
@@ -185,6 +196,10 @@ export class WriterFinder {
     }
     return volumes;
   }
+}
+
+function isUncertain({ writers }: HostAnswer): boolean {
+  return writers.some((writer) => writer.isUncertain);
 }
 
 const DECLARED_SHARED = { servers: [], isShared: true, isShareable: false };
