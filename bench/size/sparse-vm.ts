@@ -5,7 +5,7 @@
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { privateRamAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
+import { anonymousRamAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
 import { sharedFiles } from '../../src/hypervisors/vmm/memory.ts';
 import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
@@ -146,7 +146,7 @@ function keepWarm(bytes: number): Promise<() => void> {
 
 async function fillRam(pid: number, ram: Extent): Promise<void> {
   const file = sharedFiles(pid).find(({ sizeBytes }) => sizeBytes === ram.sizeBytes);
-  const address = file?.address ?? (await privateRamAddress(pid, ram.sizeBytes));
+  const address = file?.address ?? (await anonymousRamAddress(pid, ram.sizeBytes));
   assert(address !== null, "one of QEMU's mappings has the size of the RAM");
   const fd = openSync(`/proc/${pid}/mem`, 'r+');
   try {

@@ -79,16 +79,19 @@ async function openRamParts(ram: QemuRamLocation): Promise<readonly RamPart[]> {
   );
   if (file !== undefined && secondMatchingFile === undefined)
     return [{ ...partOf(file), region: mapSharedFile(file) }];
-  const [address, secondMatchingAddress] = privateRamAddresses(await readSmaps(pid), memoryBytes);
-  if (address !== undefined && secondMatchingAddress === undefined)
-    return [readablePartOf({ address, sizeBytes: memoryBytes })];
+  const mapping = privateRamMapping(await readSmaps(pid), memoryBytes);
+  if (mapping !== null)
+    return [readablePartOf({ address: mapping.address, sizeBytes: memoryBytes })];
   throw ramUnreadableError(pid, 'no single mapping has the size of the RAM');
 }
 
-/** Where private RAM begins in QEMU's address space. Null unless exactly one mapping has its size. */
-export async function privateRamAddress(pid: number, memoryBytes: number): Promise<bigint | null> {
-  const [address = null, other] = privateRamAddresses(await readSmaps(pid), memoryBytes);
-  return other === undefined ? address : null;
+/** Where the RAM begins in QEMU's address space. Null unless it is one mapping without a file. */
+export async function anonymousRamAddress(
+  pid: number,
+  memoryBytes: number,
+): Promise<bigint | null> {
+  const mapping = privateRamMapping(await readSmaps(pid), memoryBytes);
+  return mapping?.isAnonymous ? mapping.address : null;
 }
 
 /** Whether this process may read and write the memory of process `pid`. */
@@ -122,15 +125,19 @@ function checkReadable(pid: number, address: bigint): void {
 
 /**
  * QEMU marks guest RAM as not inherited on fork (flag `dc`), which distinguishes it from a heap of
- * the same size.
+ * the same size. Null unless exactly one mapping fits.
  */
-function privateRamAddresses(smaps: string, sizeBytes: number): readonly bigint[] {
-  const mappings = smaps.matchAll(/^(\w+)-(\w+) rw-p .*?^VmFlags:(.*?)$/gms);
-  return [...mappings].flatMap(([, from, to, flags = '']) => {
+export function privateRamMapping(
+  smaps: string,
+  sizeBytes: number,
+): { readonly address: bigint; readonly isAnonymous: boolean } | null {
+  const mappings = smaps.matchAll(/^(\w+)-(\w+) rw-p \w+ \S+ (\d+).*?^VmFlags:(.*?)$/gms);
+  const [found = null, other] = [...mappings].flatMap(([, from, to, inode, flags = '']) => {
     const address = BigInt(`0x${from}`);
     const isRam = BigInt(`0x${to}`) - address === BigInt(sizeBytes) && flags.includes(' dc');
-    return isRam ? [address] : [];
+    return isRam ? [{ address, isAnonymous: inode === '0' }] : [];
   });
+  return other === undefined ? found : null;
 }
 
 function ramUnreadableError(pid: number, why: string): DwcpError {

@@ -26,7 +26,7 @@ import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
-import { privateRamAddress } from '../digests/ram-digests.ts';
+import { anonymousRamAddress } from '../digests/ram-digests.ts';
 
 /** Firmware and ACPI tables are smaller. They stay in the stream, where QEMU may resize them. */
 const SPLIT_RAM_BLOCK_BYTES_MIN = 16 * 2 ** 20;
@@ -34,7 +34,7 @@ const SPLIT_RAM_BLOCK_BYTES_MIN = 16 * 2 ** 20;
 interface SourceQemu {
   readonly pid: number;
   readonly memoryBytes: number;
-  /** Where its RAM begins. By default, the private mapping of that size is looked for. */
+  /** Where its RAM begins. By default, the anonymous mapping of that size is looked for. */
   readonly ramAddress?: bigint | undefined;
 }
 
@@ -180,7 +180,7 @@ export class PageCarrier implements MigrationStreamCarrier {
    */
   async #openPrivateRam(): Promise<NativeRegion | null> {
     const { pid, memoryBytes, ramAddress } = this.#qemu;
-    const address = ramAddress ?? (await privateRamAddress(pid, memoryBytes));
+    const address = ramAddress ?? (await anonymousRamAddress(pid, memoryBytes));
     return address === null ? null : openProcessRam(pid, address, memoryBytes);
   }
 
@@ -188,7 +188,7 @@ export class PageCarrier implements MigrationStreamCarrier {
     const ram = await this.#openPrivateRam();
     if (ram === null || this.#isClosed) {
       ram?.close();
-      throw new DwcpError('ERR_DWCP_UNSUPPORTED', "the VM's RAM is not one private mapping");
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', "the VM's RAM is not one anonymous mapping");
     }
     this.#watched = { ram, watch: watchWrites(ram) };
     return this.#watched.watch;
