@@ -31,7 +31,8 @@ PageSet FindHotPages(const Region& ram, const PageSet& pages, LookAhead* look_ah
   pages.ForEachRun(0, ram.page_count(), [&](uint64_t first, uint64_t count) {
     ram.VisitData(first, first + count, take);
   });
-  while (look_ahead->Advance(ram.page_count())) continue;
+  // The link waits meanwhile, and zero pages would not count towards the look-ahead's own limit.
+  while (look_ahead->Advance(pages.End() + LookAhead::kPagesMax)) continue;
   return hot;
 }
 

@@ -44,8 +44,8 @@ bool DeferredPages::Read(uint8_t* buffer, size_t buffer_bytes,
                          std::vector<PageQueue::Page>* pages) {
   look_ahead_.reset();
   for (size_t at = 0; at + kPageBytes <= buffer_bytes && !empty(); at += kPageBytes) {
-    const uint64_t page = deferred_.Next(0);
-    deferred_.Remove(page);
+    const uint64_t page = deferred_.Next(read_end_);
+    read_end_ = page + 1;
     ram_->Read(page, buffer + at);
     pages->push_back({static_cast<uint32_t>(page), buffer + at});
   }

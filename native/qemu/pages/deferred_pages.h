@@ -20,7 +20,7 @@ class DeferredPages {
   void Filter(std::vector<PageQueue::Page>* pages);
   // Does a bounded part of the search for hot pages. Returns false if there is nothing to do.
   bool Search();
-  bool empty() const { return deferred_.Next(0) == deferred_.page_count(); }
+  bool empty() const { return deferred_.Next(read_end_) == deferred_.page_count(); }
   // Reads as many deferred pages as fit into `buffer`. Returns false if the RAM is unreadable.
   bool Read(uint8_t* buffer, size_t buffer_bytes, std::vector<PageQueue::Page>* pages);
 
@@ -32,6 +32,7 @@ class DeferredPages {
   std::optional<uint32_t> last_page_;
   uint64_t unchanged_pages_ = 0;
   PageSet deferred_;
+  uint64_t read_end_ = 0;  // no earlier page is deferred
 };
 
 }  // namespace dwcp::qemu
