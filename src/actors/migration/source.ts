@@ -193,8 +193,9 @@ export class SourceSession {
   #sampleWritesIfDue(context: Context): void {
     const [meter, writes] = [this.#writeMeter, this.#outgoing?.writes];
     const { phase, hold } = this.#machine;
-    if (!meter || !writes || phase !== 'precopy' || hold?.isHeld) return;
-    if (!meter.onProgress(this.#report.progress, context.nowUs())) return;
+    const { link } = this.#effectRunner;
+    if (!meter || !writes || !link || phase !== 'precopy' || hold?.isHeld) return;
+    if (!meter.onProgress(this.#report.progress, link.bulk.codecPolicy(), context.nowUs())) return;
     const done = context.completion<WriteSample>((outcome) => ({
       type: 'writesSampled',
       meter,

@@ -1,6 +1,7 @@
 /** Samples a guest's writes during pre-copy, and has its hot pages sent last if that is worthwhile. */
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 import type { WriteSample } from '../../ports/memory.ts';
+import type { CodecPolicy } from '../../ports/transport.ts';
 import { type MeasuredWrites, peakLoad } from '../../protocols/migration/write-load.ts';
 import type { Outcome } from '../../util/errors.ts';
 
@@ -22,18 +23,23 @@ export class WriteMeter {
   #wire: { readonly bytes: number; readonly atUs: number } | null = null;
   #peakBytesPerSec = 0;
   #latestBytesPerSec = 0;
+  #knownBytesPerSec = 0;
 
   constructor(nowUs: number) {
     this.#nextSampleAtUs = nowUs + FIRST_SAMPLE_AFTER_US;
   }
 
   get measured(): MeasuredWrites | undefined {
-    const linkBytesPerSec = this.#peakBytesPerSec || this.#latestBytesPerSec;
+    // A round of mostly zeros or references leaves the wire idle, and would make it look slow.
+    const carriedBytesPerSec = this.#peakBytesPerSec || this.#latestBytesPerSec;
+    const linkBytesPerSec = Math.max(carriedBytesPerSec, this.#knownBytesPerSec);
     return this.#sample === null ? undefined : { ...this.#sample, linkBytesPerSec };
   }
 
   /** Returns true if a sample is due. The caller takes it, and passes it to `onSampled`. */
-  onProgress({ wireBytes, rawBytes, compressedPages }: TransferProgress, nowUs: number): boolean {
+  onProgress(progress: TransferProgress, policy: CodecPolicy, nowUs: number): boolean {
+    const { wireBytes, rawBytes, compressedPages } = progress;
+    this.#knownBytesPerSec = (policy.kind === 'adaptive' && policy.wireBytesPerSec) || 0;
     // The first pages only fill buffers, so the rate is measured from the next ones on.
     if (rawBytes === 0) return false;
     this.#wire ??= { bytes: wireBytes, atUs: nowUs };

@@ -6,7 +6,7 @@
 import type { WriteSample } from '../../ports/memory.ts';
 
 export interface MeasuredWrites extends WriteSample {
-  /** The most that the wire has carried during this migration. */
+  /** The link's known rate, or the most that it has carried during this migration if that is more. */
   readonly linkBytesPerSec: number;
 }
 
