@@ -201,13 +201,15 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   std::shared_ptr<disk::SharedReader> reader_;
 };
 
-// The JavaScript class DiskReader(region, socketPath, exportName, bitmap, survey, contents), which
+// The JavaScript class DiskReader(region, socketPath, exportName, bitmap, contents), which
 // reads a running QEMU's disk over NBD. disk::Pass explains the arguments.
 class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "DiskReader",
-                       {InstanceMethod<&DiskReaderWrap::Next>("next"),
+                       {InstanceMethod<&DiskReaderWrap::HashAhead>("hashAhead"),
+                        InstanceMethod<&DiskReaderWrap::CompareWith>("compareWith"),
+                        InstanceMethod<&DiskReaderWrap::Next>("next"),
                         InstanceMethod<&DiskReaderWrap::Close>("close")});
   }
 
@@ -215,12 +217,9 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
       : ObjectWrap(info), state_(std::make_shared<State>()) {
     const auto region = RegionWrap::From(info[0]).region();
     page_count_ = region->page_count();
-    state_->pass = {region,
-                    info[1].As<Napi::String>(),
-                    info[2].As<Napi::String>(),
+    state_->pass = {region, info[1].As<Napi::String>(), info[2].As<Napi::String>(),
                     info[3].As<Napi::String>(),
-                    PageHashesFrom(info[4], page_count_),
-                    info[5].IsNull() ? nullptr : ContentsWrap::From(info[5]).contents()};
+                    info[4].IsNull() ? nullptr : ContentsWrap::From(info[4]).contents()};
   }
   ~DiskReaderWrap() override { Cancel(); }
 
@@ -233,13 +232,29 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     uint64_t seen_bytes = 0;
   };
 
+  // JavaScript method hashAhead(secret, bytesMax, done): answers with the number of bytes hashed.
+  void HashAhead(const Napi::CallbackInfo& info) {
+    const auto run = [state = state_, secret = DiskSecretFrom(info[0]), most = ToUint64(info[1])] {
+      state->seen_bytes = Reader(state.get())->HashAhead(secret, most);
+    };
+    RunOnOwnThread(kThreadName, info[2], run, [state = state_](Napi::Env env) {
+      return Napi::Number::New(env, static_cast<double>(state->seen_bytes));
+    });
+  }
+
+  void CompareWith(const Napi::CallbackInfo& info) {
+    survey_ = PageHashesFrom(info[0], page_count_);
+  }
+
   // JavaScript method next(pages, bytesMax, done): examines about `bytesMax` more bytes of the
   // disk, and adds the pages that must be sent to `pages`. Calls must not overlap.
   void Next(const Napi::CallbackInfo& info) {
     PageSet* pages = PagesFrom(info[0], page_count_);
     const uint64_t bytes_max = ToUint64(info[1]);
-    const auto run = [state = state_, pages, bytes_max] {
-      state->seen_bytes = Reader(state.get())->Next(pages, bytes_max);
+    const auto run = [state = state_, survey = survey_, pages, bytes_max] {
+      const auto reader = Reader(state.get());
+      reader->CompareWith(survey);
+      state->seen_bytes = reader->Next(pages, bytes_max);
     };
     const auto answer = [state = state_, held = Hold(info[0])](Napi::Env env) -> Napi::Value {
       return Napi::Number::New(env, static_cast<double>(state->seen_bytes));
@@ -270,9 +285,11 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     state_->closed = true;
     if (state_->reader != nullptr) state_->reader->Cancel();
     state_->reader.reset();
+    survey_.reset();
   }
 
   std::shared_ptr<State> state_;
+  std::shared_ptr<disk::PageHashes> survey_;
   uint64_t page_count_ = 0;
 };
 

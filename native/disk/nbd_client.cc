@@ -41,6 +41,7 @@ constexpr uint16_t kChunkError = 1 << 15;
 constexpr uint32_t kOptionBytesMax = 64 * 1024;
 constexpr size_t kRepliesMax = 16;
 constexpr uint32_t kStatusBytesMax = 16 << 20;
+constexpr uint64_t kReadRequestBytesMax = 1 << 20;
 // QEMU's main loop, and with it the guest's I/O, waits while it lists the extents of a request.
 // Even a hole takes it time in a qcow2 image: up to a second for 16 TiB.
 constexpr uint64_t kListedBytes = uint64_t{1} << 31, kHoleBytes = uint64_t{1} << 36;
@@ -256,10 +257,14 @@ std::vector<Extent> NbdClient::TakeExtents(const Chunk& chunk, uint64_t offset) 
 }
 
 void NbdClient::Read(uint64_t offset, uint32_t bytes, uint8_t* to) {
-  Request(kCommandRead, offset, bytes);
+  // QEMU reads several requests at once, and answers one while storage works on the others.
+  uint64_t requests = 0;
+  for (uint64_t at = 0; at < bytes; at += kReadRequestBytesMax, requests++) {
+    Request(kCommandRead, offset + at, std::min(kReadRequestBytesMax, bytes - at));
+  }
   uint64_t missing = bytes;
-  for (;;) {
-    const Chunk chunk = NextChunk();
+  for (uint64_t pending = requests; pending > 0;) {
+    const Chunk chunk = NextChunk(requests);
     if (chunk.type == kChunkData || chunk.type == kChunkHole) {
       uint8_t head[12];
       const uint32_t head_bytes = chunk.type == kChunkData ? 8 : 12;
@@ -279,7 +284,7 @@ void NbdClient::Read(uint64_t offset, uint32_t bytes, uint8_t* to) {
     } else if (chunk.type != kChunkNone || chunk.bytes != 0) {
       Broken("unexpected reply to a read request");
     }
-    if (chunk.flags & kChunkDone) break;
+    if (chunk.flags & kChunkDone) pending--;
   }
   if (missing != 0) Broken("a read reply is incomplete");
 }

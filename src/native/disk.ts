@@ -37,9 +37,10 @@ export interface DiskAddon {
     socketPath: string,
     exportName: string,
     bitmap: string,
-    survey: DiskSurvey | null,
     contents: DiskContentIndex | null,
   ) => {
+    hashAhead(secret: Uint8Array, bytesMax: number, done: NativeCallback<number>): void;
+    compareWith(survey: DiskSurvey): void;
     next(pages: PageSet, bytesMax: number, done: NativeCallback<number>): void;
     close(): void;
   };
@@ -181,8 +182,6 @@ export function openSharedDisks(
 export interface DiskPageSelection {
   /** Selects the pages that this dirty bitmap of QEMU's NBD export marks. */
   readonly bitmap?: string;
-  /** Selects the pages whose hashes differ from the destination's, which are freed as they are used. */
-  readonly survey?: DiskSurvey;
   /** An index to which every page that is read is added, whether selected or not. */
   readonly contents?: DiskContentIndex;
 }
@@ -199,6 +198,13 @@ export interface DiskReaderOptions extends DiskPageSelection {
 /** One pass over a disk. */
 export interface NativeDiskReader {
   /**
+   * Hashes more of the disk with the secret of a survey that is still to come, so that `next` reads
+   * only what differs. Resolves like `next`. A dirty bitmap must already record the guest's writes.
+   */
+  hashAhead(secret: Uint8Array, bytesMax: number): Promise<number>;
+  /** Selects the pages whose hashes differ from the destination's, which are freed as they are used. */
+  compareWith(survey: DiskSurvey): void;
+  /**
    * Reads the next selected pages into the region, and adds them to the set. Resolves with the
    * number of bytes scanned, which is below `bytesMax` at the end of the disk. One call at a time;
    * a closed reader rejects.
@@ -208,9 +214,12 @@ export interface NativeDiskReader {
 }
 
 export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
-  const { region, socketPath, exportName, bitmap = '', survey = null, contents = null } = options;
-  const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, survey, contents);
+  const { region, socketPath, exportName, bitmap = '', contents = null } = options;
+  const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, contents);
   return {
+    hashAhead: (secret, bytesMax) =>
+      callStorageAsync((done) => reader.hashAhead(secret, bytesMax, done)),
+    compareWith: (survey) => reader.compareWith(survey),
     next: (pages, bytesMax) => callStorageAsync((done) => reader.next(pages, bytesMax, done)),
     close: () => reader.close(),
   };

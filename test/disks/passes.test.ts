@@ -22,6 +22,7 @@ import { verifySharedDisk } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { type Pair, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { type Copy, CopySource } from './copying.ts';
 import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './images.ts';
 
@@ -66,6 +67,7 @@ async function migrate(
   format: string,
   holds: TargetImageContent,
   meanwhile = async (_: Copy) => {},
+  beforeSurvey = async () => {},
 ): Promise<number> {
   const disk = copiedDisk({ format, sizeBytes: DISK_BYTES });
   const file = join(directory, `target.${format}`);
@@ -74,7 +76,7 @@ async function migrate(
   migrationCount += 1;
   const copy = await vm.open(pair, { disk, file, holds });
   try {
-    await Promise.all([copy.survey(), copy.run('firstPass')]);
+    await Promise.all([copy.run('firstPass'), beforeSurvey().then(copy.survey)]);
     await meanwhile(copy);
     await copy.run('pass');
   } finally {
@@ -107,6 +109,14 @@ for (const format of ['raw', 'qcow2']) {
     await write(`write -P ${migrationCount} 9M 4k`);
     await write('write -z -u 2168k 8k');
     assert.equal(await migrate(format, 'unknown'), 3);
+  });
+
+  test(`a write is copied although the source hashed its block before the survey of a ${format} image came`, async () => {
+    const sentPages = await migrate(format, 'unknown', undefined, async () => {
+      await until(async () => (await qmp.ask<unknown[]>('query-block-exports')).length > 0);
+      await write(`write -P ${migrationCount} 9M 4k`);
+    });
+    assert.ok(sentPages > 0);
   });
 }
 

@@ -37,6 +37,8 @@ export class SimDiskReader implements DiskReader {
   readonly #sender: PageSender;
   readonly #surveyReceiver: Closable | null = null;
   #survey: Uint8Array | null = null;
+  /** Of the first blocks, as they were while the survey was awaited. */
+  readonly #earlyHashes: Uint8Array[] = [];
   #batchesInFlight = 0;
   #error: DwcpError | null = null;
   #waiting: { readonly isOver: () => boolean; readonly done: Completion<void> } | null = null;
@@ -87,7 +89,8 @@ export class SimDiskReader implements DiskReader {
         this.scannedBytes = end * PAGE_BYTES;
         readFrom(end);
       });
-    readFrom(0);
+    if (wanted.kind !== 'different' || this.#surveyReceiver === null) return readFrom(0);
+    this.#hashUntilSurveyed(exportName, (surveyed) => (surveyed.ok ? readFrom(0) : done(surveyed)));
   }
 
   awaitWritten(done: Completion<void>): void {
@@ -109,6 +112,19 @@ export class SimDiskReader implements DiskReader {
     this.#surveyReceiver?.close();
     this.#sender.close();
     this.#wake();
+  }
+
+  #hashUntilSurveyed(exportName: string, done: Completion<void>): void {
+    const hashes = this.#earlyHashes;
+    if (this.#survey !== null || hashes.length === this.#staging.pageCount)
+      return this.awaitBlockHashes(done);
+    this.#guests.later(READ_US, () => {
+      const served = this.#export(exportName);
+      if (!served.ok) return done(served);
+      const end = Math.min(this.#staging.pageCount, hashes.length + BLOCKS_PER_READ);
+      while (hashes.length < end) hashes.push(served.value.node.image.hashes(hashes.length, 1));
+      this.#hashUntilSurveyed(exportName, done);
+    });
   }
 
   #export(name: string): Outcome<BlockExport> {
@@ -138,7 +154,8 @@ export class SimDiskReader implements DiskReader {
       block * PAGE_HASH_BYTES,
       (block + 1) * PAGE_HASH_BYTES,
     );
-    return Buffer.compare(destinationHash, node.image.hashes(block, 1)) !== 0;
+    const ownHash = this.#earlyHashes[block] ?? node.image.hashes(block, 1);
+    return Buffer.compare(destinationHash, ownHash) !== 0;
   }
 
   #wake(): void {

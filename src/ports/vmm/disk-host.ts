@@ -71,7 +71,7 @@ export interface ProcessDisks {
 export type BlockSelection =
   /**
    * Sends the blocks that differ from the destination's hashes, or without hashes, all non-zero
-   * blocks.
+   * blocks. It waits for the hashes, and may compare them with what a block held before they came.
    */
   | { readonly kind: 'different' }
   /** Sends the blocks that this dirty bitmap of QEMU's NBD export marks as written. */

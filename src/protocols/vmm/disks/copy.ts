@@ -133,11 +133,13 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     if (task === 'awaitWritten') return this.#awaitDestinationWrites();
     if (task !== 'firstPass') return this.#queryDirtyBytes();
     const { offer, canSendPageReferences } = this.#options;
-    if (!offer.isSurveyed) return this.#addBitmap();
+    // A read of the blocks that differ waits for the survey itself, and hashes the disk meanwhile.
+    if (!offer.isSurveyed || offer.holds !== 'departure') return this.#addBitmap();
     // While the destination hashes its existing image, there is time to index this host's disk, so
     // that memory pages can later be sent as references to equal disk blocks.
-    const mayIndexBlocks = offer.holds === 'departure' && canSendPageReferences();
-    return mayIndexBlocks ? this.#addNbdExport({ kind: 'index' }) : this.#awaitDestinationHashes();
+    return canSendPageReferences()
+      ? this.#addNbdExport({ kind: 'index' })
+      : this.#awaitDestinationHashes();
   }
 
   /** Continues after the request of the current phase has succeeded. */

@@ -2,7 +2,6 @@
 import {
   createDiskContentIndex,
   type DiskContentIndex,
-  type DiskSurvey,
   type NativeDiskReader,
   type NativePageSet,
   openDiskReader,
@@ -24,6 +23,8 @@ import { DiskSurveyReceiver } from './survey.ts';
 const READ_BATCH_SIZING = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
 /** The data that the index has room for. A compressed image holds more than the space it uses. */
 const CONTENT_INDEX_SIZING = { min: 2 ** 30, perUsedByte: 4 };
+/** The data that is hashed ahead of a survey. Its hashes take 256 MiB. */
+const HASHED_AHEAD_BYTES_MAX = 64 * 2 ** 30;
 
 export class NbdReader implements DiskReader {
   sentPages = 0;
@@ -35,7 +36,6 @@ export class NbdReader implements DiskReader {
   readonly #batchSender: PageBatchSender;
   readonly #blockHashReceiver: DiskSurveyReceiver | null;
   readonly #contentIndex: DiskContentIndex;
-  #destinationBlockHashes: DiskSurvey | null = null;
   #reader: NativeDiskReader | null = null;
 
   constructor(outgoing: OutgoingDisk, lane: DiskTransferOptions, socketPath: string) {
@@ -65,11 +65,7 @@ export class NbdReader implements DiskReader {
   }
 
   awaitBlockHashes(done: Completion<void>): void {
-    completeFromPromise(async () => {
-      const hashes = await this.#blockHashReceiver?.awaitComplete();
-      if (hashes !== undefined)
-        this.#destinationBlockHashes = { secret: this.#hashSecret, ...hashes };
-    }, done);
+    completeFromPromise(async () => void (await this.#blockHashReceiver?.awaitComplete()), done);
   }
 
   read(exportName: string, wantedBlocks: BlockSelection, done: Completion<void>): void {
@@ -108,17 +104,15 @@ export class NbdReader implements DiskReader {
     const { min, max, perUsedByte } = READ_BATCH_SIZING;
     const { usedBytes } = this.#outgoingDisk.disk;
     const batchBytes = Math.min(max, Math.max(min, Math.floor(usedBytes * perUsedByte)));
-    const survey =
-      wantedBlocks.kind === 'different' && this.#destinationBlockHashes
-        ? { survey: this.#destinationBlockHashes }
-        : {};
     const pages =
       wantedBlocks.kind === 'dirty'
         ? { bitmap: wantedBlocks.bitmap }
-        : { contents: this.#contentIndex, ...survey };
+        : { contents: this.#contentIndex };
     const reader = openDiskReader({ region, socketPath: this.#socketPath, exportName, ...pages });
     this.#reader = reader;
     try {
+      if (wantedBlocks.kind === 'different' && this.#blockHashReceiver !== null)
+        await this.#hashUntilSurveyed(reader, this.#blockHashReceiver);
       for (let scannedBytes = batchBytes; scannedBytes >= batchBytes; ) {
         const batch = await this.#batchSender.begin();
         scannedBytes = await reader.next(batch, batchBytes);
@@ -130,6 +124,21 @@ export class NbdReader implements DiskReader {
       this.scannedBytes = 0;
       reader.close();
     }
+  }
+
+  /** Both hosts read their disks at the same time, because the link is idle until they have. */
+  async #hashUntilSurveyed(reader: NativeDiskReader, receiver: DiskSurveyReceiver): Promise<void> {
+    const [secret, stepBytes] = [this.#hashSecret, READ_BATCH_SIZING.min];
+    let isWaiting = true;
+    const survey = receiver.awaitComplete().finally(() => {
+      isWaiting = false;
+    });
+    const hashAhead = async (): Promise<void> => {
+      for (let bytes = 0; isWaiting && bytes < HASHED_AHEAD_BYTES_MAX; bytes += stepBytes)
+        if ((await reader.hashAhead(secret, stepBytes)) < stepBytes) return;
+    };
+    const [hashes] = await Promise.all([survey, hashAhead()]);
+    reader.compareWith({ secret, ...hashes });
   }
 
   #send(batch: NativePageSet): void {
