@@ -38,15 +38,20 @@ uint64_t SentReferences::Sum(uint64_t (StorageIndex::*counter)() const) const {
   return sum;
 }
 
-StorageAccount::Activity SentReferences::ActivitySinceTick(const SenderState& sender) const {
+StorageAccount::Activity SentReferences::ActivitySinceTick(const SenderState& sender) {
   using Activity = StorageAccount::Activity;
-  // Storage is why the encoders are late if they build a page twice, or only one chunk at a time.
-  if (has_refusal_ || is_full()) return Activity::kWithStorage;
   const auto is_complete = [](const auto& index) { return index->is_complete(); };
   const bool was_indexing =
       is_allowed_ && !std::all_of(indexes_.begin(), indexes_.end(), is_complete);
-  if (!was_indexing && !has_referenced_ && waiting_pages_ == 0) return Activity::kLinkAlone;
-  return sender.are_encoders_late ? Activity::kWithStorageButEncodersLate : Activity::kWithStorage;
+  const bool used_storage = was_indexing || has_referenced_ || has_refusal_ || waiting_pages_ > 0;
+  if (used_storage) last_seq_with_storage_ = sender.last_seq;
+  // Acknowledgements can lag by a second, and then come at once. If such a burst counted for the
+  // link alone, the link would look faster and storage costlier, and references would stay off.
+  const bool is_draining = std::exchange(acked_seq_, sender.acked_seq) < last_seq_with_storage_;
+  if (!used_storage && !is_draining) return Activity::kLinkAlone;
+  // Storage is why the encoders are late if they build a page twice, or only one chunk at a time.
+  const bool is_blameless = sender.are_encoders_late && !has_refusal_ && !is_full();
+  return is_blameless ? Activity::kWithStorageButEncodersLate : Activity::kWithStorage;
 }
 
 void SentReferences::Queued(const PageSet& pages) {

@@ -45,6 +45,7 @@ class SentReferences {
     bool has_pages;          // some are unacknowledged
     bool is_encoded;         // the link encodes them
     bool are_encoders_late;  // they are at work, and little of their output is unacknowledged
+    uint64_t last_seq, acked_seq;
   };
   void Tick(uint64_t now_us, const SenderState& sender);
   // References end with the first round, when a page is queued again: pages that were written since
@@ -67,7 +68,7 @@ class SentReferences {
  private:
   // The upper bound leaves room below the limit at which the sender would stop altogether.
   static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kRefusablePagesMax * 3 / 4;
-  StorageAccount::Activity ActivitySinceTick(const SenderState& sender) const;
+  StorageAccount::Activity ActivitySinceTick(const SenderState& sender);
   uint64_t Sum(uint64_t (StorageIndex::*counter)() const) const;
   // Makes no more references, and frees the indexes.
   void End();
@@ -81,6 +82,8 @@ class SentReferences {
   StorageAccount account_;
   PageSet queued_, referenced_;
   uint64_t ticked_us_ = 0, index_cpu_us_ = 0;
+  uint64_t acked_seq_ = 0;              // at the last tick
+  uint64_t last_seq_with_storage_ = 0;  // the newest chunk when storage was last in use
   // How many references may wait. Refusals shrink it to what the storage reads before the timeout.
   uint64_t window_pages_ = kWindowPagesMax;
   uint64_t waiting_pages_ = 0, waiting_bytes_ = 0, accepted_pages_ = 0;
