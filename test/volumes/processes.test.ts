@@ -21,7 +21,7 @@ import type {
 } from '../../src/ports/writers.ts';
 import { isStorageDaemon } from '../../src/protocols/vms/writers/processes.ts';
 import { systemClock } from '../../src/system/clock.ts';
-import { succeeded } from '../../src/util/errors.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { call, runStepsWithoutClock } from '../../src/util/steps.ts';
 
@@ -77,26 +77,30 @@ test('a QEMU on storage that hangs may write to any volume there, but to no othe
 });
 
 test('storage that answers late once refuses no adoption, and storage that stays silent does', async () => {
-  const volumes = [{ location: 'rbd:pool/db', servers: [], isShared: false, isShareable: false }];
-  const adopt = (lateAnswers: number): Promise<void> => {
-    const suspect = { pid: 7, startTicks: 1, program: 'kvm', volumes, isUncertain: true };
-    const answer = (value: unknown) => call((done) => done(succeeded(value)));
-    const local = {
-      processes: () => answer([]),
-      writersOf: () => answer(lateAnswers-- > 0 ? [suspect] : []),
-    };
-    const log = { get: () => null, list: () => [], histories: new Map() };
+  const volumes = [{ location: 'rbd:pool/db', servers: [], isShared: true, isShareable: false }];
+  const suspect = { pid: 7, startTicks: 1, program: 'kvm', volumes, isUncertain: true };
+  const silence = failed(new DwcpError('ERR_DWCP_TIMEOUT', 'no answer'));
+  /** The peer repeats its last answer. */
+  const adopt = (...answers: Outcome<readonly Writer[]>[]): Promise<void> => {
+    const nothing = () => call((done) => done(succeeded([])));
+    const local = { processes: nothing, writersOf: nothing };
+    const askPeer: WriterFinderDependencies['call'] = (_peer, _request, done) =>
+      done((answers.length > 1 ? answers.shift() : answers[0]) ?? assert.fail());
+    const hosts = { list: () => [{ host: 'b' }] };
+    const log = { get: () => null, list: () => [], histories: new Map(), hosts };
     const knowledge = {
       self: 'a',
       log: () => log,
       disksOf: () => volumes,
       isMigrating: () => false,
-      group: () => ({ consensus: { engine: 'pbft' } }),
+      group: () => ({ consensus: { engine: 'raft' } }),
     };
-    const finder = new WriterFinder({ local, knowledge } as unknown as WriterFinderDependencies);
+    const dependencies = { local, knowledge, call: askPeer, reports: new Map() };
+    const finder = new WriterFinder(dependencies as unknown as WriterFinderDependencies);
     const spec = { kind: 'libvirt' } as StoredSpec & { kind: 'libvirt' };
     return toPromise((done) => runStepsWithoutClock(finder.beforeDomainAdoption('db', spec), done));
   };
-  await adopt(1);
-  await assert.rejects(adopt(Infinity), /whose storage does not answer there/);
+  await adopt(succeeded([suspect]), succeeded([]));
+  await assert.rejects(adopt(succeeded([suspect])), /whose storage does not answer there/);
+  await assert.rejects(adopt(succeeded([suspect]), silence), /whose storage does not answer there/);
 });

@@ -106,8 +106,13 @@ export class WriterFinder {
     this.#searches.add(search);
     try {
       let answers = yield* this.#askAllHosts(search, isOwn);
-      for (let looks = 1; looks < UNCERTAIN_LOOKS_MAX && answers.some(isUncertain); looks += 1)
-        answers = yield* this.#askAllHosts(search, isOwn);
+      for (let looks = 1; looks < UNCERTAIN_LOOKS_MAX && answers.some(isUncertain); looks += 1) {
+        const later = yield* this.#askAllHosts(search, isOwn);
+        // A host that has fallen silent may still have the writers that it named before.
+        answers = later.map(
+          (each) => (each.isSilent && answers.find(({ host }) => host === each.host)) || each,
+        );
+      }
       const refusal = writerRefusal(search, knowledge, answers);
       if (refusal !== null) throw refusal;
       this.#forgetEndedStarts();
