@@ -6,7 +6,7 @@
  * 1. The source opens its receivers and sends the cue, a start signal. The cue is needed because a
  * transfer fails if its receiver is not open yet.
  * 2. The destination reads the target, sends the hashes, and then an end mark.
- * 3. The source sees the end mark and reads its own disk.
+ * 3. Meanwhile the source hashes its own disk. At the end mark, it reads the blocks that differ.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import {
