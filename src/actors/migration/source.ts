@@ -195,7 +195,7 @@ export class SourceSession {
     const { phase, hold } = this.#machine;
     const { link } = this.#effectRunner;
     if (!meter || !writes || !link || phase !== 'precopy' || hold?.isHeld) return;
-    if (!meter.onProgress(this.#report.progress, link.bulk.codecPolicy(), context.nowUs())) return;
+    if (!meter.onProgress(this.#report.progress, link.bulk, context.nowUs())) return;
     const done = context.completion<WriteSample>((outcome) => ({
       type: 'writesSampled',
       meter,

@@ -6,7 +6,7 @@
 import type { WriteSample } from '../../ports/memory.ts';
 
 export interface MeasuredWrites extends WriteSample {
-  /** The link's known rate, or the most that it has carried during this migration if that is more. */
+  /** This migration's share of the link's known rate, or the most that it has sent if that is more. */
   readonly linkBytesPerSec: number;
 }
 
