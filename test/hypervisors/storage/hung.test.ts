@@ -77,7 +77,9 @@ test('a hang behind a link blocks the mount that it leads to, and not the one wi
 });
 
 test('creating a file may take longer than looking one up', async (t) => {
-  const { heal, disk } = hungStorage(t);
+  const { heal, hung } = hungStorage(t);
+  // The bare mount point lacks this directory, so a thread that gets there after `heal` fails too.
+  const disk = join(hung, 'images', 'disk');
   const storage = new Storage({ ...LIMITS, answerMs: 50, bulkMs: 60_000 });
   const creation = assert.rejects(storage.createFile(disk, ''), (error) => !isHang(error));
   await assert.rejects(storage.stat(disk), isHang);
