@@ -9,6 +9,7 @@ import { z } from 'zod';
 import { SETTING_KEYS } from '../protocols/settings/table.ts';
 import { DwcpError } from '../util/errors.ts';
 import { describeIssue, PARSE_OPTIONS } from '../util/input/validate.ts';
+import { shell } from '../util/shell.ts';
 import { type AgentConfig, agentConfigSchema } from './config-schema.ts';
 import { decodeConfigText, parseConfigYaml, withoutNullValues } from './config-text.ts';
 
@@ -80,7 +81,7 @@ function explainIssue(
   return {
     message: `unknown key ${keys.join(', ')}`,
     hint: setting
-      ? `All hosts must agree on ${setting}, so set it with: dwcp config set ${setting} VALUE`
+      ? `All hosts must agree on ${setting}, so set it with: ${shell`dwcp config set ${setting} VALUE`}`
       : `Allowed at ${path || 'the top level'}: ${issue.message}.`,
   };
 }

@@ -4,7 +4,7 @@ import type { DwcpNode } from '../api/node.ts';
 import type { GroupMember } from '../api.ts';
 import type { VmProblemCause } from '../ports/vm-problems.ts';
 import { vmProblemError } from '../protocols/vms/problems.ts';
-import { shellQuote } from '../util/input/name.ts';
+import { shell } from '../util/shell.ts';
 
 export interface VmProblem {
   readonly vm: string;
@@ -52,7 +52,7 @@ function unreachableVmsOf({ host, vms }: GroupMember, node: DwcpNode): readonly 
     const outlook = by === null ? 'It will not fail over, so' : 'Unless it fails over,';
     const next =
       countdownMs === null
-        ? `${outlook} bring ${host} back, or power it off and run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`
+        ? `${outlook} bring ${host} back, or power it off and run: ${shell`dwcp vm claim ${vm} --host-is-fenced`}`
         : `It fails over in ${Math.ceil(countdownMs / 1000)} s, unless ${host} returns`;
     const text = `the state of "${vm}" is unknown, because ${host} is unreachable. ${next}`;
     return { vm, cause: 'hostUnreachable', text };

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
+import { shell } from '../util/shell.ts';
 import { type JsonOption, printResult } from './output.ts';
 import { describeHeldPlan, describeMigrationChange } from './plan-display.ts';
 
@@ -55,7 +56,7 @@ export async function followPlan(
   if (unmovedVms.length === 0) return;
   const busy = current.moves.find(({ problem }) => problem?.code === 'ERR_DWCP_NOT_CONVERGING');
   const remedy = busy
-    ? `Allow the downtime that they name: run the command again with --max-downtime-ceiling MS, or after: dwcp vm set ${busy.vm} --max-downtime MS`
+    ? `Allow the downtime that they name: run the command again with --max-downtime-ceiling MS, or after: ${shell`dwcp vm set ${busy.vm} --max-downtime MS`}`
     : 'Fix the cause and run the command again.';
   throw new DwcpError('ERR_DWCP_PLACEMENT', `these VMs were not migrated: ${names}`, {
     hint: `The lines above say why. ${remedy}`,

@@ -6,7 +6,7 @@ import { type Command, Option } from 'commander';
 import type { StopOptions, VmSpec } from '../ports/vms.ts';
 import { lostWriteError } from '../protocols/vms/problems.ts';
 import { DwcpError } from '../util/errors.ts';
-import { shellQuote } from '../util/input/name.ts';
+import { shell } from '../util/shell.ts';
 import { formatBytes, parseBytes } from '../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, formatTable, printResult } from './output.ts';
@@ -91,7 +91,7 @@ function addDefineCommand(parent: Command): void {
       printResult(
         options,
         { vm, spec, ...(options.autostart && { autostart: true }) },
-        `${vm} is defined; start it with: dwcp vm start ${shellQuote(vm)}`,
+        `${vm} is defined; start it with: ${shell`dwcp vm start ${vm}`}`,
       );
     },
   );

@@ -7,6 +7,7 @@ import { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import type { Expiry } from '../ports/expiry.ts';
 import { DwcpError } from '../util/errors.ts';
+import { shell } from '../util/shell.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
 import type { RevocationList } from './revocation-list.ts';
@@ -110,7 +111,7 @@ export class Credentials {
         'ERR_DWCP_IDENTITY',
         `cannot reload the TLS certificate: ${mismatchText}, not of "${before}"`,
         {
-          hint: `Issue one with: dwcp keys issue ${before}`,
+          hint: `Issue one with: ${shell`dwcp keys issue ${before}`}`,
         },
       );
     }

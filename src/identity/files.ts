@@ -12,6 +12,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../util/errors.ts';
+import { shell } from '../util/shell.ts';
 import type { Authority, NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
 
@@ -146,7 +147,7 @@ function readPemFile(path: string): string {
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot read ${path}: ${errno}`, {
       hint:
         errno === 'EACCES'
-          ? `Make the agent's user the owner of the file: chown USER ${path}`
+          ? `Make the agent's user the owner of the file: ${shell`chown USER ${path}`}`
           : 'Create keys with "dwcp keys init" and "dwcp keys issue NODE".',
       errno,
       cause,
@@ -161,7 +162,7 @@ function readPrivateKeyFile(path: string): string {
       'ERR_DWCP_IDENTITY',
       `refusing an unsafe key file: other users can read the private key ${path}`,
       {
-        hint: `Run: chmod 600 ${path}`,
+        hint: `Run: ${shell`chmod 600 ${path}`}`,
       },
     );
   }

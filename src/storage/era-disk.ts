@@ -7,6 +7,7 @@
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { EngineName } from '../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { shell } from '../util/shell.ts';
 import { call, callEach, runStepsWithoutClock, type Steps } from '../util/steps.ts';
 
 const ERA_LOG_DIRECTORY = 'log/';
@@ -65,7 +66,7 @@ function openFirstEraDisk(disk: Disk, engine: EngineName, done: Completion<Disk>
     if (!listing.ok) return done(listing);
     if (listing.value.length === 0) return done(succeeded(disk));
     const what = `the agent cannot start: this data directory was created for a cluster with consensus "${otherEngine}", but the configuration selects the consensus protocol "${engine}"`;
-    const hint = `Set group.consensus to ${otherEngine}. To switch a running cluster, use: dwcp group consensus ${engine}`;
+    const hint = `Set group.consensus to ${otherEngine}. To switch a running cluster, use: ${shell`dwcp group consensus ${engine}`}`;
     done(failed(new DwcpError('ERR_DWCP_CONFIG', what, { hint })));
   });
 }

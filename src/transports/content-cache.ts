@@ -3,6 +3,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { NativeContentCache } from '../native.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { DwcpError } from '../util/errors.ts';
+import { shell } from '../util/shell.ts';
 
 const SECRET_BYTES_MIN = 32;
 const SECRET_BYTES_MAX = 4096;
@@ -39,14 +40,14 @@ export function openContentCache(options: ContentCacheOptions): NativeContentCac
 }
 
 function readSecret(path: string): Uint8Array {
-  const hint = `Create a secret, and copy it to every host: openssl rand -hex 32 > ${path}; chmod 600 ${path}`;
+  const hint = `Create a secret, and copy it to every host: ${shell`openssl rand -hex 32 > ${path}`}; ${shell`chmod 600 ${path}`}`;
   try {
     if ((statSync(path).mode & 0o077) !== 0) {
       throw new DwcpError(
         'ERR_DWCP_IDENTITY',
         `refusing an unsafe key file for the content cache: other users can read the secret ${path}`,
         {
-          hint: `Run: chmod 600 ${path}`,
+          hint: `Run: ${shell`chmod 600 ${path}`}`,
         },
       );
     }

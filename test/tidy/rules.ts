@@ -94,6 +94,6 @@ function stringsOf(file: SourceFile): string[] {
   return [...file.text.matchAll(/(['"`])([^'"`\n]*)\1/g)].map((match) => match[2] ?? '');
 }
 
-function lineOf(text: string, offset: number): number {
+export function lineOf(text: string, offset: number): number {
   return text.slice(0, offset).split('\n').length;
 }

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fileAccessProblems, unusedFileAccessRights } from './file-access.ts';
+import { unquotedCommandProblems } from './hints.ts';
 import { cyclesBelow, cyclesIn, importCycles, packagesAtStart } from './import-graph.ts';
 import { rowsByImports, rowsInDiagram } from './layer-diagram.ts';
 import { layerImports, layerProblems } from './layers.ts';
@@ -242,6 +243,24 @@ describe("a VM's storage", () => {
     assertAllowed(fileAccessProblems, 'src/hypervisors/a.ts', [
       "import { constants } from 'node:fs';",
       "import type { Stats } from 'node:fs';",
+    ]);
+  });
+});
+
+describe('a command in a message', () => {
+  it('quotes its names and paths for the shell', () => {
+    assertClean(unquotedCommandProblems, readSources('src', ['.ts']));
+    const template = (text: string): string => `\`${text.replaceAll('{', '${')}\``;
+    const unquoted = [
+      'Run: dwcp vm start {vm}',
+      'Run "virsh snapshot-delete --domain {host} {snapshot}".',
+      'dwcp vm stop {shellQuote(vm)} --force',
+      'Pass --shared-disk {file}.',
+    ];
+    assertRefused(unquotedCommandProblems, 'src/a.ts', unquoted.map(template));
+    assertAllowed(unquotedCommandProblems, 'src/a.ts', [
+      `shell${template('dwcp vm start {vm}')}`,
+      template('Run "dwcp host drain {host}" for {vm}'),
     ]);
   });
 });

@@ -3,7 +3,6 @@ import { test } from 'node:test';
 import { z } from 'zod';
 import { formatAddress } from '../../src/util/input/address.ts';
 import { formatValue } from '../../src/util/input/invalid.ts';
-import { shellQuote } from '../../src/util/input/name.ts';
 import {
   address,
   flag,
@@ -112,9 +111,4 @@ test('an error names the option by its path, and says what is allowed', () => {
   ] as const;
   for (const [options, message, hint] of refusals)
     assert.throws(() => validateInput(schema, 'the options', options), { message, hint });
-});
-
-test('a name in a suggested command is quoted as a single shell word', () => {
-  const typed = ["it's", 'Web Server 01', 'vm1', '-x'].map(shellQuote);
-  assert.deepEqual(typed, ["'it'\\''s'", "'Web Server 01'", 'vm1', "'-x'"]);
 });

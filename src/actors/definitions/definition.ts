@@ -23,7 +23,7 @@ import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
 import type { UnconfirmedReason } from '../../protocols/recovery/unconfirmed.ts';
 import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
 import { amount, name, text, validate } from '../schemas.ts';
 
@@ -174,7 +174,7 @@ export function validateVmSpec(submittedSpec: unknown): VmSpec {
       'ERR_DWCP_LOCAL_DISK',
       `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,
       {
-        hint: `Add --shared-disk ${shellQuote(file)} if every host sees that disk, and --local-disk otherwise.`,
+        hint: `Add ${shell`--shared-disk ${file}`} if every host sees that disk, and --local-disk otherwise.`,
       },
     );
   }
@@ -232,7 +232,7 @@ export function checkLocalDisksCurrent(
     images.host === host
       ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts after it was defined, so newer data may be on another host`
       : `the local disks of "${vm}" are on "${images.host}", not on "${host}"`;
-  const hint = `Define the VM again on the host that has its current images: dwcp vm define ${shellQuote(vm)} ...`;
+  const hint = `Define the VM again on the host that has its current images: ${shell`dwcp vm define ${vm} ...`}`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }
 

@@ -14,7 +14,7 @@ import type {
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
 import type { EraOwnership } from '../consensus/log-backed-ownership.ts';
 import { describeProposal } from './proposals.ts';
@@ -191,7 +191,7 @@ export class VerifyingOwnership implements Ownership {
       'ERR_DWCP_CONSENT',
       `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,
       {
-        hint: `On ${missingVouchCount} more of the voters run: dwcp group vouch ${shellQuote(vm)} --for ${this.#self} --host-is-fenced. Then claim it again.`,
+        hint: `On ${missingVouchCount} more of the voters run: ${shell`dwcp group vouch ${vm} --for ${this.#self} --host-is-fenced`}. Then claim it again.`,
       },
     );
   }

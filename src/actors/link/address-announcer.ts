@@ -8,6 +8,7 @@ import type { ControlChannel, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/schemas.ts';
 import { tryDecode } from '../../util/protobuf.ts';
+import { shell } from '../../util/shell.ts';
 import type { LinksOptions } from './options.ts';
 
 /** The limit on accepted connections that have not sent a frame yet. */
@@ -99,7 +100,7 @@ function nameTakenError(name: string, refusingHost: string): DwcpError {
     'ERR_DWCP_IDENTITY',
     `the cluster of "${refusingHost}" already has a host "${name}"`,
     {
-      hint: `Give this host a unique name. If it replaces that host, first run: dwcp group remove ${name}`,
+      hint: `Give this host a unique name. If it replaces that host, first run: ${shell`dwcp group remove ${name}`}`,
     },
   );
 }

@@ -15,6 +15,7 @@ import {
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
+import { shell } from '../../util/shell.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { NodeView } from '../view/view.ts';
@@ -102,7 +103,7 @@ export class ClusterSettings {
     const { stored } = this.#resolve();
     return SETTING_KEYS.filter((key) => this.#shelf.document(key) && !(key in stored)).map(
       (key) =>
-        `the cluster's value of ${key} is not valid, so the default applies; set it again, or run: dwcp config unset ${key}`,
+        `the cluster's value of ${key} is not valid, so the default applies; set it again, or run: ${shell`dwcp config unset ${key}`}`,
     );
   }
 

@@ -18,7 +18,7 @@ import {
   refusalToBoot,
 } from '../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import {
   checkLocalDisksCurrent,
   type Definition,
@@ -318,8 +318,8 @@ function latestKnownEpoch(
 }
 
 function disksNotCurrentError(vm: string, what: string, firstRemedy?: string): DwcpError {
-  const define = `dwcp vm define ${shellQuote(vm)} --disks-are-current`;
-  const remedy = `Started this way, the VM could boot from outdated disk files. To name the right files yourself, or to accept losing the newer writes, define the VM again: ${define} ...`;
+  const define = shell`dwcp vm define ${vm} --disks-are-current ...`;
+  const remedy = `Started this way, the VM could boot from outdated disk files. To name the right files yourself, or to accept losing the newer writes, define the VM again: ${define}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: firstRemedy === undefined ? remedy : `${firstRemedy} ${remedy}`,
   });

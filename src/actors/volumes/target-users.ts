@@ -8,6 +8,7 @@ import type { FoundVolume, VolumeInspector } from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
 import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
+import { shell } from '../../util/shell.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 import type { TargetUser, TargetVolume, VolumeAnswerTo, VolumeRequest } from './requests.ts';
 
@@ -75,6 +76,6 @@ function readReply<T>(disk: CopiedDisk, host: string, reply: Outcome<T> | undefi
 function targetMayBeUsedError(disk: CopiedDisk, host: string, why: string): DwcpError {
   const what = `disk "${disk.name}" cannot be written to ${disk.target}: ${host} cannot tell whether one of its domains uses it: ${why}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: `Check the storage of ${host} and try again, or migrate to a new file without --overwrite: --disk ${disk.name}=PATH.`,
+    hint: `Check the storage of ${host} and try again, or migrate to a new file without --overwrite: ${shell`--disk ${disk.name}=PATH`}.`,
   });
 }

@@ -15,6 +15,7 @@ import type { HostPort } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
+import { shell } from '../../util/shell.ts';
 import { requestLog } from '../log/requests.ts';
 import { toGrpcFailure } from './error.ts';
 import { adminHandlers, type Handler, type HandlerOptions, VM_ACTIONS } from './handlers.ts';
@@ -104,7 +105,7 @@ function authorize(certificate: X509Certificate, options: AdminServiceOptions): 
   // Revocation is checked on every call, because the connection may predate the revocation.
   if (options.credentials.isRevoked(certificate)) {
     throw new DwcpError('ERR_DWCP_IDENTITY', `the certificate of "${name}" was revoked`, {
-      hint: `Issue another: dwcp keys issue ${name}`,
+      hint: `Issue another: ${shell`dwcp keys issue ${name}`}`,
     });
   }
   const { revocationList, enforcesCrlExpiry } = options.credentials;

@@ -5,7 +5,7 @@
 
 import { Argument, type Command } from 'commander';
 import type { GroupChange, GroupMember } from '../../api.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeConsensus } from '../consensus-display.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
@@ -138,7 +138,7 @@ function addVouchCommand(group: Command): void {
       printResult(
         options,
         { vm, for: host },
-        `consent recorded; on ${host} run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`,
+        `consent recorded; on ${host} run: ${shell`dwcp vm claim ${vm} --host-is-fenced`}`,
       );
     },
   );

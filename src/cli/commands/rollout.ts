@@ -9,6 +9,7 @@ import {
   ROLLOUT_ORDERS,
   type RolloutOrder,
 } from '../../ports/rollout.ts';
+import { shell } from '../../util/shell.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -34,7 +35,7 @@ export function addRolloutCommands(program: Command): void {
     .description('enable a feature flag host by host, and roll back if migrations get worse')
     .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3 --config agent.yaml');
   const addSubcommand = (name: string, help: string, argument = '<flag>'): Command => {
-    const example = `dwcp rollout ${name} encoding-v3 --config agent.yaml`;
+    const example = shell`dwcp rollout ${name} encoding-v3 --config agent.yaml`;
     const flag = new Argument(argument, 'the feature flag').choices(FEATURE_FLAGS);
     return addConnectionOptions(addCommand(rollout, name, help, example).addArgument(flag));
   };

@@ -17,6 +17,7 @@ import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { rdmaAddress, rdmaUnavailableReason } from '../../transports/rdma-ability.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { shell } from '../../util/shell.ts';
 import { formatBytes, formatRate, parseBytes } from '../../util/units.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
 import { createMigrationDisplay } from '../migration-display.ts';
@@ -325,7 +326,7 @@ function describeReturnMigration({
 
 function describeAccusation({ accused, offence, evidence }: Partial<Accusation>): string[] {
   if (accused === undefined || evidence === undefined) return [];
-  const check = `npx dwcp evidence check ${evidence.file} --ca ${evidence.caFile}`;
+  const check = shell`npx dwcp evidence check ${evidence.file} --ca ${evidence.caFile}`;
   return [`accused    ${accused}, of ${offence}; see: ${check}`];
 }
 

@@ -11,6 +11,7 @@ import { RoundRobinMigrator } from '../../lab/round-robin-migrator.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { integerInRange } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
+import { shell } from '../../util/shell.ts';
 import { printResult } from '../output.ts';
 import type { DemoCommandOptions } from './options.ts';
 
@@ -45,7 +46,9 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
     report(
       `web and db keep migrating for ${seconds} s, or until Ctrl-C; migrate mail and wiki from the web UI`,
     );
-    report(`the link works once, within a minute; for another: npx dwcp ui --config ${config}`);
+    report(
+      `the link works once, within a minute; for another: ${shell`npx dwcp ui --config ${config}`}`,
+    );
     printResult(options, { url, config }, url);
     const endMs = performance.now() + seconds * 1000;
     const keepMigrating = async (vm: string): Promise<void> => {

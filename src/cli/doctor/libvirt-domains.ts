@@ -8,7 +8,7 @@ import {
 } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { candidateSocketsFor } from '../../hypervisors/libvirt/real/installation.ts';
 import { missingAppArmorRule } from '../../hypervisors/libvirt/real/stream-socket.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { agentConfigOf } from './agent-config.ts';
 import { probePathAllowList } from './allow-list.ts';
 import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
@@ -54,7 +54,10 @@ export function probeDomains(host: DoctorHost, configuredSocket: string): readon
   }
   const what =
     sockets.length === 0 ? `${configuredSocket} does not exist` : `no answer at ${sockets[0]}`;
-  return [missingFinding('socket', what, `systemctl restart ${libvirtDaemonUnit(host)}`), hook];
+  return [
+    missingFinding('socket', what, shell`systemctl restart ${libvirtDaemonUnit(host)}`),
+    hook,
+  ];
 }
 
 /** The daemon that runs this host's domains. */
@@ -105,7 +108,7 @@ function probeHook(host: DoctorHost, file: string): Finding {
     return missingFinding(
       'hook',
       what,
-      `chmod 755 ${shellQuote(file)} && systemctl try-reload-or-restart ${libvirtDaemonUnit(host)}`,
+      shell`chmod 755 ${file} && systemctl try-reload-or-restart ${libvirtDaemonUnit(host)}`,
       true,
     );
   }
@@ -138,7 +141,7 @@ function probeImageOwnership(host: DoctorHost): Finding {
   return warningFinding(
     name,
     'dynamic_ownership = 0 keeps domains with a TPM from starting, and dwcp does not need it once every host is upgraded',
-    `sed -i '/^\\s*dynamic_ownership/d' ${QEMU_CONF} && systemctl restart ${libvirtDaemonUnit(host)}`,
+    shell`sed -i '/^\\s*dynamic_ownership/d' ${QEMU_CONF} && systemctl restart ${libvirtDaemonUnit(host)}`,
   );
 }
 
@@ -163,7 +166,7 @@ function probeSecurityDriver(host: DoctorHost, virsh: Virsh, runDirectory: strin
     return warningFinding(
       name,
       `"${domain}" has too long a name to migrate under AppArmor, unless every host has one more rule`,
-      `mkdir -p ${dirname(rulesFile)} && echo ${shellQuote(rule)} >> ${rulesFile}`,
+      shell`mkdir -p ${dirname(rulesFile)} && echo ${rule} >> ${rulesFile}`,
     );
   }
   return okFinding(name, "AppArmor; libvirt's own profile allows a migration's socket");

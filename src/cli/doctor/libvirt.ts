@@ -2,6 +2,7 @@
 
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { formatEndpoint, parseEndpoints } from '../../protocols/relay/endpoint.ts';
+import { shell } from '../../util/shell.ts';
 import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 import { libvirtDaemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
@@ -59,7 +60,7 @@ function probeDaemon(host: DoctorHost): Finding {
   });
   if (succeeded) return okFinding('libvirt', `${virsh.stdout.trim()} answers`);
   const why = stderr.trim().split('\n').at(-1) || 'no answer';
-  return missingFinding('libvirt', why, `systemctl restart ${libvirtDaemonUnit(host)}`, true);
+  return missingFinding('libvirt', why, shell`systemctl restart ${libvirtDaemonUnit(host)}`, true);
 }
 
 function probeRelay(args: readonly string[]): Finding {

@@ -4,7 +4,7 @@ import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { VM_SHUTDOWN_UNIT } from '../../hypervisors/process/systemd-scope.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { configuredMounts, fileSystemTypesByMount } from '../../system/mount-table.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
@@ -63,7 +63,7 @@ function probeMounts(host: DoctorHost): Finding {
   );
   if (unmounted.length === 0) return okFinding('mounts', 'all configured mounts are up');
   const value = `not mounted, so no VM with files there can run here: ${unmounted.join(', ')}`;
-  return warningFinding('mounts', value, `systemctl start ${unmounted.map(shellQuote).join(' ')}`);
+  return warningFinding('mounts', value, shell`systemctl start ${unmounted}`);
 }
 
 function unitPropertyOf(host: DoctorHost, unit: string, property: string): string {

@@ -3,7 +3,7 @@
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { ramBackingPath } from '../../hypervisors/libvirt/real/backing-directory.ts';
 import { probeWriteTrackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell, shellQuote } from '../../util/shell.ts';
 import { formatBytes } from '../../util/units.ts';
 import { tmpfsMountScriptPath } from '../ram-unit.ts';
 import { servicePaths } from '../systemd-unit.ts';
@@ -63,11 +63,11 @@ function probeFreeSpace(host: DoctorHost, path: string, sizeBytes: number): Find
   const freeSpaceText = `${formatBytes(Math.max(0, sizeBytes - ramFilesApparentBytes))} of ${formatBytes(sizeBytes)} unclaimed`;
   if (sizeBytes >= memoryBytes * RECOMMENDED_TMPFS_RAM_FRACTION)
     return okFinding(name, freeSpaceText);
-  const mountPoint = shellQuote(commandOutput(host, 'stat', '-L', '-c', '%m', path));
+  const mountPoint = commandOutput(host, 'stat', '-L', '-c', '%m', path);
   return warningFinding(
     name,
     `${freeSpaceText}, on a host with ${formatBytes(memoryBytes)}; a domain that does not fit gets no shared RAM`,
-    `mount -o remount,size=100% ${mountPoint}  # and in /etc/fstab, if it has a line there`,
+    shell`mount -o remount,size=100% ${mountPoint}  # and in /etc/fstab, if it has a line there`,
   );
 }
 
@@ -75,7 +75,7 @@ function probeTmpfsPermissions(host: DoctorHost, path: string): Finding {
   const name = 'RAM tmpfs mode';
   const [mode = '', owner] = commandOutput(host, 'stat', '-L', '-c', '%a %u', path).split(' ');
   const bits = Number.parseInt(mode, 8);
-  const fix = `chmod 751 ${shellQuote(path)}`;
+  const fix = shell`chmod 751 ${path}`;
   if ((bits & 0o022) !== 0)
     return warningFinding(
       name,

@@ -10,6 +10,7 @@ import {
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
+import { shell } from '../../util/shell.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeFailure, printResult } from '../output.ts';
 
@@ -65,7 +66,7 @@ async function performClaimStep(
 
 /** An agent that has restarted cannot tell whether an earlier claim left this VM off. */
 function idleVmWarning(vm: string): string {
-  return `warning: this host already owns "${vm}", which does not run. See why with "dwcp vm list"; if an earlier claim left it off, run: dwcp vm start ${vm}\n`;
+  return `warning: this host already owns "${vm}", which does not run. See why with "dwcp vm list"; if an earlier claim left it off, run: ${shell`dwcp vm start ${vm}`}\n`;
 }
 
 function unknownHostError(host: string): DwcpError {

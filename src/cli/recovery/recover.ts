@@ -1,7 +1,7 @@
 /** `dwcp group recover`: prints what may be lost and what to do next, and never prompts. */
 import type { RecoveredVm, RecoveryReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { formatTable, printFailure, printResult } from '../output.ts';
 import { awaitAgent } from './await-agent.ts';
@@ -72,17 +72,16 @@ function suggestedRecoveryCommands({
   state,
   needsConfirmation,
 }: RecoveredVm): readonly string[] {
-  const name = shellQuote(vm);
   const steps = {
     running: [],
     stopped: [],
     absent: [`dwcp host claim ${owner} --host-is-fenced`],
     frozen: [
-      `on ${owner}: dwcp vm claim ${name} --host-is-fenced --discard-copy (or --resume-copy)`,
+      `on ${owner}: ${shell`dwcp vm claim ${vm} --host-is-fenced --discard-copy`} (or --resume-copy)`,
     ],
-    unknown: [`if it has no process on ${owner}: dwcp vm stop ${name} --already-off`],
+    unknown: [`if it has no process on ${owner}: ${shell`dwcp vm stop ${vm} --already-off`}`],
   }[state];
   return needsConfirmation
-    ? [`check its disks, dwcp vm confirm ${name} --is-off`, ...steps]
+    ? [`check its disks, ${shell`dwcp vm confirm ${vm} --is-off`}`, ...steps]
     : steps;
 }

@@ -1,6 +1,6 @@
 /** Decides whether the package may be removed from this host without stranding a VM. */
 import type { GroupMember } from '../../api.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 
 export interface PackageRemovalFacts {
   /** The managed VMs that run here, and the adopted domains that this host's libvirt defines. */
@@ -27,7 +27,7 @@ export function judgePackageRemoval({
       `dwcp still manages these VMs on this host: ${localVms.join(', ')}`,
       'Release them first. They keep running, and libvirt gets its domains back with their autostart:',
       ...(cluster === null ? ['  systemctl start dwcp'] : []),
-      ...localVms.map((vm) => `  dwcp vm release ${shellQuote(vm)}`),
+      ...localVms.map((vm) => `  ${shell`dwcp vm release ${vm}`}`),
       ...(cluster === null || cluster.members.length === 1
         ? []
         : [`Or migrate them to the other hosts with "dwcp host drain ${cluster.self}".`]),

@@ -6,6 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentStatus } from '../../agent/admin/status-wire.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { shell } from '../../util/shell.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import {
   AGENT_UNIT,
@@ -70,7 +71,7 @@ function startService(config: string) {
     if (status === 0) continue;
     const cause =
       (serviceProperty('Result') === 'exit-code' && serviceProperty('StatusText')) || stderr.trim();
-    throw new DwcpError('ERR_DWCP_CONFIG', `"systemctl ${args.join(' ')}" failed: ${cause}`, {
+    throw new DwcpError('ERR_DWCP_CONFIG', `"${shell`systemctl ${args}`}" failed: ${cause}`, {
       hint: 'Fix that, then repeat this command.',
     });
   }

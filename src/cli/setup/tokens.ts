@@ -8,6 +8,7 @@ import { authorityPinOf, encodeToken } from '../../identity/online/token.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { integerInRange, nodeId } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
+import { shell } from '../../util/shell.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import { reportStep } from './agent-start.ts';
@@ -63,7 +64,7 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
     tokens.push({ host, token: encodeToken({ ...issuer, host, secret }) });
   }
   const validUntil = new Date(untilMs).toISOString();
-  const lines = tokens.map(({ host, token }) => `on ${host} run: dwcp join ${token}`);
+  const lines = tokens.map(({ host, token }) => `on ${host} run: ${shell`dwcp join ${token}`}`);
   const closingLine =
     tokens.length === 0
       ? 'to add a host, run here: dwcp token HOST'

@@ -3,6 +3,7 @@ import { basename } from 'node:path';
 import type { Command } from 'commander';
 import { currentGitCommit } from '../../system/commit.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { shell } from '../../util/shell.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 import { type LoadedReplay, openReplay } from './replay-file.ts';
@@ -41,11 +42,13 @@ async function writeTimelinePage(file: string, options: ViewOptions): Promise<vo
   }
   process.stderr.write(`running ${file} to record its events\n`);
   using run = await (seed === undefined ? openReplay(file) : recordSeedReplay(file, seed));
-  const [args, outputFileStem] =
+  const [command, outputFileStem] =
     seed === undefined
-      ? [`replay ${file}`, file.replace(/\.json$/, '')]
-      : [`run ${file} --seed ${seed}`, `dwcp-replay-${basename(file, '.js')}-${seed}`];
-  const command = `npx dwcp sim ${args}`;
+      ? [shell`npx dwcp sim replay ${file}`, file.replace(/\.json$/, '')]
+      : [
+          shell`npx dwcp sim run ${file} --seed ${seed}`,
+          `dwcp-replay-${basename(file, '.js')}-${seed}`,
+        ];
   const { tools, scenario, replay } = run;
   const timeline = await tools.inOwnTask(() =>
     tools.recordTimeline(scenario, replay, { command, eventsMax }),

@@ -11,8 +11,8 @@ import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { HOST_FILES, type HostFiles } from '../../system/host-files.ts';
 import { configuredMounts, fileSystemTypesByMount } from '../../system/mount-table.ts';
 import { type Completion, DwcpError, nullOnError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
 import { completeFromPromise } from '../../util/promised.ts';
+import { shell } from '../../util/shell.ts';
 import { descriptorLinks } from '../process/find.ts';
 import { readPools } from '../storage/libvirt-pools.ts';
 import { nullUnlessHung, requireStorageAnswers, storage } from '../storage/storage.ts';
@@ -85,17 +85,17 @@ function expectedMounts(used: UsedMounts, host: HostFiles): RemediesByMountPoint
   for (const mountPoint of used.list()) {
     remedies.set(
       mountPoint,
-      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.markerFileOf(mountPoint))}`,
+      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: ${shell`rm ${used.markerFileOf(mountPoint)}`}`,
     );
   }
   for (const { name, type, path } of readPools(host)) {
     if (type === 'fs' || type === 'netfs')
-      remedies.set(path, `Start its pool on that host: virsh pool-start ${shellQuote(name)}`);
+      remedies.set(path, `Start its pool on that host: ${shell`virsh pool-start ${name}`}`);
   }
   for (const mountPoint of configuredMounts(host)) {
     remedies.set(
       mountPoint,
-      `Mount it on that host: systemctl start ${shellQuote(mountPoint)}. If it is obsolete, remove it from /etc/fstab or delete its mount unit.`,
+      `Mount it on that host: ${shell`systemctl start ${mountPoint}`}. If it is obsolete, remove it from /etc/fstab or delete its mount unit.`,
     );
   }
   return remedies;

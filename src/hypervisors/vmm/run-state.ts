@@ -11,7 +11,7 @@ import {
   runStateOf,
 } from '../../protocols/vmm/status.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { type Steps, sleep } from '../../util/steps.ts';
 import { qmpSequenceSteps } from './run-qmp-sequence.ts';
 
@@ -57,7 +57,7 @@ function* readRunState(qemu: Monitor): Steps<string> {
 export function notResumableError(vm: string, status: string): DwcpError {
   const what = `"${vm}" is in the state "${status}", from which dwcp resumes no VM`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `Find out what paused it, or end it with: dwcp vm stop ${shellQuote(vm)} --force`,
+    hint: `Find out what paused it, or end it with: ${shell`dwcp vm stop ${vm} --force`}`,
   });
 }
 

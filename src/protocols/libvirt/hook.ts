@@ -3,7 +3,7 @@ import type { DomainStartQuery } from '../../ports/domains.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { element, find, replaceOrAppendChild } from './xml.ts';
 
 export const MIGRATION_ID_ELEMENT = 'dwcp:migration';
@@ -47,9 +47,8 @@ export function isPreparedDestination(
 /** The facts must be those of a log that has caught up since the question was asked. */
 export function hookVerdict(question: DomainStartQuery, facts: HookVerdictFacts): HookVerdict {
   const { self, vm, ownership, currentDefinitionHost, isAgentStartingIt } = facts;
-  const quotedName = shellQuote(vm);
   if (question.name !== vm) {
-    const hint = `Give it that name again, or remove it from the cluster: dwcp vm undefine ${quotedName}`;
+    const hint = `Give it that name again, or remove it from the cluster: ${shell`dwcp vm undefine ${vm}`}`;
     return refusalVerdict(`"${question.name}" has the UUID of the cluster's VM "${vm}"`, hint);
   }
   if (isPreparedDestination(question, facts)) return { type: 'allow' };
@@ -61,13 +60,13 @@ export function hookVerdict(question: DomainStartQuery, facts: HookVerdictFacts)
     const what = `"${vm}" is owned by "${ownership.owner}", so it may not start on "${self}"`;
     return refusalVerdict(
       what,
-      `To bring it here, run there: dwcp migrate ${quotedName} --to ${self}`,
+      `To bring it here, run there: ${shell`dwcp migrate ${vm} --to ${self}`}`,
     );
   }
   if (ownership !== null && isAgentStartingIt) return { type: 'allow' };
   if (currentDefinitionHost === self) return { type: 'register' };
   const what = `"${vm}" last ran on another host, so its definition on "${self}" may be out of date`;
-  return refusalVerdict(what, `Start it with: dwcp vm start ${quotedName} --on ${self}`);
+  return refusalVerdict(what, `Start it with: ${shell`dwcp vm start ${vm} --on ${self}`}`);
 }
 
 function refusalVerdict(what: string, hint: string): HookVerdict {

@@ -1,6 +1,7 @@
 /** Checks a migration that no plan has chosen against its VM's own rules. */
 import type { HostRefusal, VmRules } from '../../ports/placement.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { shell } from '../../util/shell.ts';
 import { PlacementChecker } from './checker.ts';
 import { type Cluster, migrationsInProgress } from './cluster.ts';
 
@@ -42,6 +43,6 @@ export function ruleRefusalOf(vmName: string, to: string, cluster: Cluster): Dwc
 function brokenRulesError(vm: string, to: string, reasons: readonly string[]): DwcpError {
   const what = `the rules of "${vm}" do not let it migrate to "${to}": ${reasons.join('; ')}`;
   return new DwcpError('ERR_DWCP_PLACEMENT', what, {
-    hint: `See where it may run with "dwcp explain ${vm}", or override its rules with --ignore-rules (ignoreRules in the library).`,
+    hint: `See where it may run with "${shell`dwcp explain ${vm}`}", or override its rules with --ignore-rules (ignoreRules in the library).`,
   });
 }

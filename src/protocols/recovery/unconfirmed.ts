@@ -6,7 +6,7 @@
 import { VM_DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 
 export type UnconfirmedReason = 'restored' | 'recovered';
@@ -38,6 +38,6 @@ export function unconfirmedStartError(vm: string, machine: OwnershipMachine): Dw
       ? 'was restored from a backup: it may still run elsewhere, and its disks may have moved since'
       : 'did not run on a surviving host when the cluster was recovered: its disks may have moved in a change that was lost';
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" ${why}`, {
-    hint: `Make sure that it is off everywhere, and that "dwcp vm list --defined --json" names its newest disks. Then: dwcp vm confirm ${shellQuote(vm)} --is-off`,
+    hint: `Make sure that it is off everywhere, and that "dwcp vm list --defined --json" names its newest disks. Then: ${shell`dwcp vm confirm ${vm} --is-off`}`,
   });
 }

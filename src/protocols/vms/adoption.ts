@@ -12,7 +12,7 @@ import type {
 } from '../../ports/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, outcomeOf, succeeded } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import type { StartVerdict, VmStartRecord } from '../ownership/custody.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { adoptionPlan, refusalToStartProcess, type StartPlan } from './boot.ts';
@@ -293,7 +293,7 @@ function registeredOwnershipOf(
         'ERR_DWCP_NOT_OWNER',
         `the VM "${name}" is owned by "${owner}", so this host cannot run a VM of that name`,
         {
-          hint: `Choose another name, or migrate the VM from "${owner}". If "${owner}" is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
+          hint: `Choose another name, or migrate the VM from "${owner}". If "${owner}" is dead and powered off: ${shell`dwcp vm claim ${name} --host-is-fenced`}`,
         },
       ),
     );
@@ -319,21 +319,21 @@ export function guestStateError(message: string): DwcpError {
 export function mayStillRunError(vm: string, host: string): DwcpError {
   const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `This happens after a data directory was emptied or restored, or after "virsh migrate" to a host outside the cluster. Look for the process on ${host} or that host, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
+    hint: `This happens after a data directory was emptied or restored, or after "virsh migrate" to a host outside the cluster. Look for the process on ${host} or that host, and adopt or kill it. Once no process is left: ${shell`dwcp vm stop ${vm} --already-off`}`,
   });
 }
 
 export function releasedVmRunsError(vm: string, host: string, pid: number): DwcpError {
   const what = `"${vm}" was released, and is still running on "${host}" as process ${pid}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `Shut that process down first. Or manage it again, by running on ${host}: dwcp vm adopt ${shellQuote(vm)} --qmp SOCKET`,
+    hint: `Shut that process down first. Or manage it again, by running on ${host}: ${shell`dwcp vm adopt ${vm} --qmp SOCKET`}`,
   });
 }
 
 export function releasedVmUnmanagedError(vm: string, host: string, pid: number): DwcpError {
   const what = `"${vm}" was released, so dwcp no longer manages its process ${pid} on "${host}"`;
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, {
-    hint: `To stop it, shut its guest down. To manage it again, run on ${host}: dwcp vm adopt ${shellQuote(vm)} --qmp SOCKET`,
+    hint: `To stop it, shut its guest down. To manage it again, run on ${host}: ${shell`dwcp vm adopt ${vm} --qmp SOCKET`}`,
   });
 }
 
@@ -345,7 +345,7 @@ function processLeftRunningError(
   const { name, pid } = reference;
   const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${killError.message}`;
   return new DwcpError(cause.code, what, {
-    hint: `Kill that process, and then run: dwcp vm stop ${shellQuote(name)} --already-off`,
+    hint: `Kill that process, and then run: ${shell`dwcp vm stop ${name} --already-off`}`,
     cause,
   });
 }

@@ -3,7 +3,7 @@ import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { BlockSamples, FoundVolume, IdentifiedVolume } from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
 import { isDeclaredShared } from '../volumes/declared.ts';
 import { compareVolumeIdentity, hasSameInode } from '../volumes/identity.ts';
@@ -113,7 +113,7 @@ export function wrongVolumeError(
 ): DwcpError {
   const command = kind === 'libvirt' ? 'adopt --libvirt' : 'define';
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: `Mount or attach the right storage on ${host}, or start the VM on a host that has it. Only if you moved its latest data to this volume yourself, repeat "dwcp vm ${command} ${shellQuote(vm)}" with --disks-are-current.`,
+    hint: `Mount or attach the right storage on ${host}, or start the VM on a host that has it. Only if you moved its latest data to this volume yourself, repeat "${shell`dwcp vm ${command} ${vm}`}" with --disks-are-current.`,
   });
 }
 

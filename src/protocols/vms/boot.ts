@@ -6,7 +6,7 @@
 
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { unconfirmedStartError } from '../recovery/unconfirmed.ts';
 import { type ExpectDomainAction, homeHostOf } from './domains/knowledge.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
@@ -70,7 +70,7 @@ export function refusalToStartProcess(
     return loggedWriterRefusal(vm, plan.spec, knowledge);
   const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
+    hint: `Nothing was started. Try again: ${shell`dwcp vm start ${vm}`}`,
   });
 }
 
@@ -104,7 +104,7 @@ function domainStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | n
 export function stoppedDuringStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
   if (lastRunEnd(vm, knowledge)?.ending !== 'stopped') return null;
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was stopped while it was starting`, {
-    hint: `Nothing was started. If it should run: dwcp vm start ${shellQuote(vm)}`,
+    hint: `Nothing was started. If it should run: ${shell`dwcp vm start ${vm}`}`,
   });
 }
 

@@ -1,6 +1,6 @@
 /** Whether a VM may start at all, and on which host. */
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import {
   type Cluster,
   findHostFacts,
@@ -35,13 +35,13 @@ export function secondCopyRefusal(
     const state = isStartingOn(runningHost, vm) ? 'is starting' : 'runs';
     const what = `"${vm}" ${state} on "${runningHost.name}" already`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-      hint: `To move it, use dwcp migrate. To stop it: dwcp vm stop ${shellQuote(vm)}`,
+      hint: `To move it, use dwcp migrate. To stop it: ${shell`dwcp vm stop ${vm}`}`,
     });
   }
   if (owner === null || findHostFacts(cluster, owner) !== undefined) return null;
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: `Make sure that ${owner} is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
+    hint: `Make sure that ${owner} is off, and then: ${shell`dwcp vm claim ${vm} --host-is-fenced --from ${owner}`}`,
   });
 }
 

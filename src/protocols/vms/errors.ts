@@ -1,6 +1,6 @@
 /** Errors shared by several VM procedures. */
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 
 export function undefinedVmError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
@@ -10,7 +10,7 @@ export function undefinedVmError(vm: string): DwcpError {
 
 export function managedByLibvirtError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is a domain of libvirt`, {
-    hint: `Change it with "virsh edit". To hand it back to libvirt: dwcp vm release ${shellQuote(vm)}`,
+    hint: `Change it with "virsh edit". To hand it back to libvirt: ${shell`dwcp vm release ${vm}`}`,
   });
 }
 

@@ -1,7 +1,7 @@
 /** A VM's TPM state, UEFI variables and saved memory cannot be recreated. Only an operator gives them up. */
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 
 const CONSENT_FLAG = '--state-is-lost';
 
@@ -18,7 +18,7 @@ export function withConsent(spec: StoredSpec, { stateIsLost }: BootConsent): Sto
 }
 
 export function missingStateError(vm: string, what: string, otherRemedy?: string): DwcpError {
-  const start = `dwcp vm start ${shellQuote(vm)} ${CONSENT_FLAG}`;
+  const start = shell`dwcp vm start ${vm} --state-is-lost`;
   const remedies = [
     'Mount its storage, or start the VM on a host that has it.',
     otherRemedy ?? [],
@@ -29,5 +29,5 @@ export function missingStateError(vm: string, what: string, otherRemedy?: string
 
 /** Also for an error that came from another host, which has only its code and its texts. */
 export function isMissingState({ code, hint }: DwcpError): boolean {
-  return code === 'ERR_DWCP_LOCAL_DISK' && hint?.endsWith(CONSENT_FLAG) === true;
+  return code === 'ERR_DWCP_LOCAL_DISK' && hint?.includes(CONSENT_FLAG) === true;
 }

@@ -2,14 +2,14 @@
 
 import type { VmProblemCause } from '../../ports/vm-problems.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { differenceError } from '../migration/difference.ts';
 
 export function vmProblemError(vm: string, host: string, cause: VmProblemCause): DwcpError {
   const problem = (what: string, hint: string): DwcpError =>
     new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
-  const command = (verb: string): string => `dwcp vm ${verb} ${shellQuote(vm)}`;
-  const reboot = `${command('stop')} --force && ${command('start')}`;
+  const command = (verb: string): string => shell`dwcp vm ${verb} ${vm}`;
+  const reboot = `${shell`dwcp vm stop ${vm} --force`} && ${command('start')}`;
   const isPaused = `"${vm}" is paused on ${host}, because`;
   switch (cause) {
     case 'secondCopy':
@@ -51,7 +51,7 @@ export function vmProblemError(vm: string, host: string, cause: VmProblemCause):
     case 'noRecord':
       return problem(
         `the state of "${vm}" is unknown: ${host} owns it, but has no record of its process`,
-        `If it still runs, adopt it. Once it runs nowhere: ${command('stop')} --already-off`,
+        `If it still runs, adopt it. Once it runs nowhere: ${shell`dwcp vm stop ${vm} --already-off`}`,
       );
     case 'startInterrupted':
       return problem(

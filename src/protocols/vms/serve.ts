@@ -1,7 +1,7 @@
 /** This host's part in starting or stopping a VM, whichever agent received the command. */
 
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { CheckBoot } from './admission.ts';
 import { bootAction } from './boot.ts';
 import { GuardDomain } from './domains/guard.ts';
@@ -38,7 +38,7 @@ export function untrustedPeerRefusal(
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
   const hint =
     type === 'giveUp'
-      ? `The cluster lists "${vm}" on ${knowledge.self}. To start it elsewhere, look for its process on ${knowledge.self}, and adopt or kill it. Once no process is left, run there: dwcp vm stop ${shellQuote(vm)} --already-off`
+      ? `The cluster lists "${vm}" on ${knowledge.self}. To start it elsewhere, look for its process on ${knowledge.self}, and adopt or kill it. Once no process is left, run there: ${shell`dwcp vm stop ${vm} --already-off`}`
       : `Run the command through the agent of ${knowledge.self}.`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }

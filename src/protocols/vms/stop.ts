@@ -6,7 +6,7 @@
 import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { unknownVmError } from '../placement/unknown-vm.ts';
 import { isStartingOn, secondCopyRefusal } from './choice.ts';
 import {
@@ -188,6 +188,6 @@ function notRunningError(vm: string): DwcpError {
 
 function notPoweredOffError(vm: string): DwcpError {
   const what = `"${vm}" was asked to power off, and has not done so within ${LOCAL_LOG_APPLY_TIMEOUT_MS / 1000} s`;
-  const hint = `It is not restarted once it ends. Give the guest more time, or end its process: dwcp vm stop ${shellQuote(vm)} --force`;
+  const hint = `It is not restarted once it ends. Give the guest more time, or end its process: ${shell`dwcp vm stop ${vm} --force`}`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
 }

@@ -5,7 +5,7 @@
 import type { ImageRecord } from '../../ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
 import type { FoundVolume, SourceVolume, UsedVolume, VolumeSamples } from '../../ports/volumes.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import { shell } from '../../util/shell.ts';
 import { areComparable, overlaps } from './identity.ts';
 
 export interface TargetOverwriteEvidence {
@@ -99,11 +99,11 @@ export function isPartlyCopiedDevice(
 }
 
 export function otherTargetHint({ name }: CopiedDisk): string {
-  return `Name another target: --disk ${name}=PATH.`;
+  return `Name another target: ${shell`--disk ${name}=PATH`}.`;
 }
 
 function shareOrCopyHint({ name, file }: CopiedDisk): string {
-  return `If both hosts see one volume as ${file}, pass --disk ${name}=shared, or declare it with --shared-disk ${shellQuote(file)}. Otherwise name a new file, or a new and zeroed volume: --disk ${name}=PATH.`;
+  return `If both hosts see one volume as ${file}, pass ${shell`--disk ${name}=shared`}, or declare it with ${shell`--shared-disk ${file}`}. Otherwise name a new file, or a new and zeroed volume: ${shell`--disk ${name}=PATH`}.`;
 }
 
 function hasComparableIdentities(disk: CopiedDisk, evidence: TargetOverwriteEvidence): boolean {

@@ -29,13 +29,6 @@ export function isDiskChoice(value: unknown): value is string {
   return typeof value === 'string' && /^(?:copy|shared|\/[^\0]*)$/.test(value);
 }
 
-/** Quotes a name for a shell where necessary. */
-export function shellQuote(name: string): string {
-  return /^[A-Za-z0-9._-]+$/.test(name) && !name.startsWith('-')
-    ? name
-    : `'${name.replaceAll("'", "'\\''")}'`;
-}
-
 export function utf8Length(text: string): number {
   return new TextEncoder().encode(text).length;
 }

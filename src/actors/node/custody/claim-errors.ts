@@ -3,11 +3,11 @@
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { claimOfOwnVmError } from '../../migration/shell.ts';
 
 export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): DwcpError {
-  const claimCommand = `dwcp vm claim ${shellQuote(vm)} --from ${owner} --host-is-fenced`;
+  const claimCommand = shell`dwcp vm claim ${vm} --from ${owner} --host-is-fenced`;
   const claimIfOffHint = `The VM may run there. Only if "${owner}" is off too: ${claimCommand}`;
   const notOwnerError = (what: string, hint: string): DwcpError =>
     new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });

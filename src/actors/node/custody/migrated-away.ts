@@ -5,7 +5,7 @@
  */
 import type { GuestKind, GuestReference, Hypervisor } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 
 /** For a VM whose process has exited. Null if that has ended the VM. */
 export function migratedAwayFault(
@@ -15,6 +15,6 @@ export function migratedAwayFault(
   if (!hypervisors.get(reference.kind)?.mayHaveMigratedAway(reference)) return null;
   const what = `"${reference.name}" may run outside the cluster: it seems to have been migrated without dwcp`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
-    hint: `No host will start it. Once it runs nowhere else: dwcp vm stop ${shellQuote(reference.name)} --already-off`,
+    hint: `No host will start it. Once it runs nowhere else: ${shell`dwcp vm stop ${reference.name} --already-off`}`,
   });
 }

@@ -10,7 +10,7 @@ import { describeWriter, findCopiedVm } from '../../../protocols/vms/writers/ver
 import { hasSameInode, hasStorageIdentity } from '../../../protocols/volumes/identity.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { call, runSteps, type Steps, waitAtMost } from '../../../util/steps.ts';
 import { tellOrFail } from '../../calls.ts';
 import type { DocumentKind, Shelf } from '../../consensus/shelf.ts';
@@ -227,7 +227,7 @@ function copiedVmError({ name }: DomainId, vm: string, what: string): DwcpError 
     'ERR_DWCP_NOT_OWNER',
     `"${name}" has the ${what} of the cluster's VM "${vm}"`,
     {
-      hint: `Change that, or start the VM with "dwcp vm start". If this domain replaces it: dwcp vm undefine ${shellQuote(vm)}`,
+      hint: `Change that, or start the VM with "dwcp vm start". If this domain replaces it: ${shell`dwcp vm undefine ${vm}`}`,
     },
   );
 }

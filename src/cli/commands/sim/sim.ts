@@ -15,6 +15,7 @@ import type { SimEvent } from '../../../../sim/world/event-queue.ts';
 import type { SimulateOptions } from '../../../../sim/world/simulate.ts';
 import { currentGitCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { readText, writeText } from '../../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
 import { describeCoverage } from '../../sim/coverage.ts';
@@ -193,7 +194,7 @@ function addShrinkCommand(sim: Command): void {
       const summaryText = [
         `${faultsBefore} faults became ${faultsAfter}, in ${runs} runs: ${violation?.message}`,
         ...faultLines,
-        `npx dwcp sim replay ${out}`,
+        shell`npx dwcp sim replay ${out}`,
       ].join('\n');
       printResult(options, { ...document, plan, workload, replay: out }, summaryText);
     });
@@ -262,7 +263,10 @@ function describeSeed(report: SeedReport): string {
   const replayCommands =
     report.replay === null
       ? []
-      : [`  npx dwcp sim replay ${report.replay}`, `  npx dwcp sim shrink ${report.replay}`];
+      : [
+          `  ${shell`npx dwcp sim replay ${report.replay}`}`,
+          `  ${shell`npx dwcp sim shrink ${report.replay}`}`,
+        ];
   return [
     `${head} in ${wallMs} ms, trace ${traceHash}`,
     ...violationLines,

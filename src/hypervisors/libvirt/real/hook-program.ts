@@ -3,7 +3,7 @@
  * that talks through named pipes, because a migration waits for it and Node starts too slowly.
  */
 import { MIGRATION_ID_ELEMENT } from '../../../protocols/libvirt/hook.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/shell.ts';
 import { IMAGE_OWNER_SHELL_FUNCTIONS, parkedPathsFileOf } from './hook-owners.ts';
 import { RESERVATION_SHELL_FUNCTIONS } from './hook-reservations.ts';
 import { STATE_SHELL_FUNCTIONS } from './hook-state.ts';

@@ -4,8 +4,8 @@ import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DomainPlatform, HostNeed, LibvirtNeed } from '../../../ports/vmm/needs.ts';
 import { attributeAt, findAll, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
 import { toPromise } from '../../../util/promised.ts';
+import { shell } from '../../../util/shell.ts';
 import type { NeedProblem } from '../../vmm/host/needs.ts';
 import { REMOTE_RPC_PROGRAM } from './daemon.ts';
 import type { RpcChannel } from './rpc.ts';
@@ -162,12 +162,12 @@ function needLabelAndHint(need: LibvirtNeed): readonly [what: string, hint: stri
     case 'network':
       return [
         `network ${need.name}`,
-        `Define it on that host, and run "virsh net-start ${shellQuote(need.name)}".`,
+        `Define it on that host, and run "${shell`virsh net-start ${need.name}`}".`,
       ];
     case 'pool':
       return [
         `storage pool ${need.name}`,
-        `Define it on that host, and run "virsh pool-start ${shellQuote(need.name)}".`,
+        `Define it on that host, and run "${shell`virsh pool-start ${need.name}`}".`,
       ];
     case 'filter':
       return [`network filter ${need.name}`, 'Add it on that host with "virsh nwfilter-define".'];

@@ -3,7 +3,7 @@ import type { Confinement } from '../../../ports/qemu/process-setup.ts';
 import type { Account, NamedId } from '../../../ports/vmm/account.ts';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/shell.ts';
 import {
   accountNamed,
   formatNamedId,

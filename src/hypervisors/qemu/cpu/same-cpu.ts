@@ -5,7 +5,7 @@
  */
 import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `destinationCpu`, lacks anything of the source's. */
@@ -14,7 +14,7 @@ export function refuseMissingCpuFeatures(
   sourceCpu: GuestCpu,
   destinationCpu: GuestCpu,
 ): void {
-  const hint = `Choose a host that has them (see: dwcp explain ${shellQuote(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
+  const hint = `Choose a host that has them (see: ${shell`dwcp explain ${vm}`}), or restart the VM with a -cpu model that both hosts provide.`;
   const missing = subtractFeatures(sourceCpu.features, destinationCpu.features);
   if (missing.length > 0) {
     const what = `the destination lacks CPU features that "${vm}" has: ${missing.join(', ')}`;

@@ -8,7 +8,7 @@ import type { Account } from '../../../ports/vmm/account.ts';
 import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { commandLine, openFdPathsOf, workingDirectoryOf } from '../../process/find.ts';
 import { chownImage } from '../../storage/image-files.ts';
 import { storage } from '../../storage/storage.ts';
@@ -80,7 +80,7 @@ export async function checkImagesReopenable(
   const what = `cannot migrate "${vm}": its QEMU must open ${file} again at the switchover, and has dropped the right to`;
   const remedy = isChrooted(pid)
     ? `Mount the image under the same path in QEMU's chroot, writable for user ${uid}.`
-    : `Run "chown ${uid} ${shellQuote(file)}", and let that user enter the directories above it.`;
+    : `Run "${shell`chown ${uid} ${file}`}", and let that user enter the directories above it.`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: `${remedy} A drive that is started with ${AUTO_READ_ONLY_KEY}=off does not need this.`,
   });

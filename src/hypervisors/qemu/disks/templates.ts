@@ -7,7 +7,7 @@ import { dirname } from 'node:path';
 import type { BackingFileFingerprint } from '../../../ports/vms.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
@@ -61,7 +61,7 @@ export async function refuseChangedTemplates(
     const state = verdict === 'unread' ? 'could not be read in time' : 'has other content';
     const what = `the backing file ${file} of "${vm}" ${state} on this host, and may not be the one with which the VM was defined`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-      hint: `On another backing file the VM's disk would be corrupt. Start it on a host that has the right one. If you changed the file on purpose, repeat: dwcp vm define ${shellQuote(vm)} ...`,
+      hint: `On another backing file the VM's disk would be corrupt. Start it on a host that has the right one. If you changed the file on purpose, repeat: ${shell`dwcp vm define ${vm} ...`}`,
     });
   }
 }

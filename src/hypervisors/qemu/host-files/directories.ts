@@ -6,7 +6,7 @@ import type { SourcePermissions } from '../../../ports/qemu/process-setup.ts';
 import type { Account } from '../../../ports/vmm/account.ts';
 import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { storage } from '../../storage/storage.ts';
 
 export type Permissions = SourcePermissions[string];
@@ -69,7 +69,7 @@ export async function requireDirectoryAvailable(
   if (await existsOrMayBeCreated(path, allowed)) return;
   const what = `"${vm}" needs the directory ${path}, which this host lacks and may not create`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
-    hint: `Run "mkdir -p ${shellQuote(path)}" there, or add a directory above it to qemu.allow.directories.`,
+    hint: `Run "${shell`mkdir -p ${path}`}" there, or add a directory above it to qemu.allow.directories.`,
   });
 }
 

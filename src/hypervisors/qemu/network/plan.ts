@@ -1,6 +1,7 @@
 /** Decides how this host gives a VM a tap, or why it cannot. Changes nothing. */
 import type { BridgePort, Macvtap, TapAttachment } from '../../../ports/qemu/taps.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import {
   findLinkByName,
   type IpLink,
@@ -123,11 +124,11 @@ function requireCompatibleBridge(id: string, port: BridgePort, host: HostNetwork
   checkInterfaceAllowed(id, name, host);
   const bridge = findLinkByName(host.links, name);
   if (bridge === undefined || !isBridge(bridge)) {
-    const hint = `Create it on the destination: ip link add ${name} type bridge`;
+    const hint = `Create it on the destination: ${shell`ip link add ${name} type bridge`}`;
     throw refuse('and the destination has no bridge of that name', hint);
   }
   if (port.isUp && !bridge.flags.includes('UP')) {
-    throw refuse('which is down at the destination', `Run there: ip link set ${name} up`);
+    throw refuse('which is down at the destination', `Run there: ${shell`ip link set ${name} up`}`);
   }
   const vlanFilterProtocol = vlanFilterProtocolOf(bridge);
   const wanted =
@@ -192,7 +193,10 @@ function planMacvtap(wanted: TapAttachment, { parent }: Macvtap, host: HostNetwo
     throw refuse('and the destination has no interface of that name', hint);
   }
   if (wanted.isUp && !link.flags.includes('UP')) {
-    throw refuse('which is down at the destination', `Run there: ip link set ${parent} up`);
+    throw refuse(
+      'which is down at the destination',
+      `Run there: ${shell`ip link set ${parent} up`}`,
+    );
   }
   if (link.linkinfo?.info_slave_kind !== undefined && link.linkinfo.info_slave_kind !== 'vrf') {
     const hint = 'An interface cannot be a port and have macvtaps. Set up both hosts alike.';

@@ -1,5 +1,5 @@
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 
 /** Refuses to control a QEMU behind the back of libvirt, which gives each one a master key. */
 export function refuseLibvirtQemu(args: readonly string[]): void {
@@ -7,6 +7,6 @@ export function refuseLibvirtQemu(args: readonly string[]): void {
   const setting = args[args.indexOf('-name') + 1] ?? '';
   const name = /^guest=((?:[^,]|,,)+)/.exec(setting)?.[1]?.replaceAll(',,', ',') ?? 'NAME';
   throw new DwcpError('ERR_DWCP_USAGE', `that QEMU belongs to libvirt, as the domain "${name}"`, {
-    hint: `Adopt the domain instead: dwcp vm adopt --libvirt ${shellQuote(name)}`,
+    hint: `Adopt the domain instead: ${shell`dwcp vm adopt --libvirt ${name}`}`,
   });
 }

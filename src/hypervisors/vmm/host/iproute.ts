@@ -1,7 +1,7 @@
 /** Reads and changes network interfaces through iproute2, which speaks netlink and prints JSON. */
 import { execFile } from 'node:child_process';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/shell.ts';
 
 /** One interface, as `ip -j -d link` prints it. */
 export interface IpLink {

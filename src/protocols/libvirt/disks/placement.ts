@@ -3,6 +3,7 @@
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { element, find, replaceOrAppendChild, updateElements, withAttributes } from '../xml.ts';
 import { parseDomainDisk } from './domain-disks.ts';
 import { poolVolumeOf } from './pool-volumes.ts';
@@ -44,6 +45,6 @@ function withDiskSource(disk: XmlElement, { file, isDevice }: DestinationImage):
 function deviceTooLargeError(name: string, { file, limitBytes }: DestinationImage): DwcpError {
   const what = `disk "${name}" cannot be written to ${file}: the device is larger than the disk, and the guest would see its size change`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: `Name a file, or a device of exactly ${limitBytes} bytes: --disk ${name}=PATH.`,
+    hint: `Name a file, or a device of exactly ${limitBytes} bytes: ${shell`--disk ${name}=PATH`}.`,
   });
 }

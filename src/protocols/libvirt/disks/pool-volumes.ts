@@ -5,7 +5,7 @@
 
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { descendants, find, findAll, updateElements, withAttributes } from '../xml.ts';
 
 export interface Pool {
@@ -79,6 +79,6 @@ export function checkVolumePath({ pool, name, file }: PoolVolume, path: string):
   if (file === null || file === path) return;
   const what = `volume "${name}" of the pool "${pool}" is ${path} on this host, but the VM uses ${file}`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: `Give the pool the same path on every host. See it with: virsh pool-dumpxml ${shellQuote(pool)}`,
+    hint: `Give the pool the same path on every host. See it with: ${shell`virsh pool-dumpxml ${pool}`}`,
   });
 }

@@ -4,7 +4,7 @@
  * on no claim resumes the source's frozen copy.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { recordKey } from '../types.ts';
 import type { DestinationState } from './state.ts';
 
@@ -21,7 +21,7 @@ export function tryEndAsLostWithHost(state: DestinationState): boolean {
   if (arrivalBootId === bootId || !shouldBootLostArrival?.(guestName, epoch)) return false;
   const what = `"${guestName}" went down with ${self} just after it had migrated there`;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-    hint: `Unless it restarts by itself, boot it from its disks: dwcp vm start ${shellQuote(guestName)}`,
+    hint: `Unless it restarts by itself, boot it from its disks: ${shell`dwcp vm start ${guestName}`}`,
   });
   state.hasVmResumeFailed = true;
   state.isLostWithHost = true;

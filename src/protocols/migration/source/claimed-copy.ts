@@ -6,7 +6,7 @@
  */
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import type { SourceState } from './state.ts';
 
 /**
@@ -51,9 +51,10 @@ export function awaitResumeOrDiscardChoice(state: SourceState): void {
 }
 
 export function frozenCopyUndecidedError(vm: string): DwcpError {
-  const claimCommand = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
+  const discard = shell`dwcp vm claim ${vm} --host-is-fenced --discard-copy`;
+  const resume = shell`dwcp vm claim ${vm} --host-is-fenced --resume-copy`;
   const what = `the process of "${vm}" that a migration left on this host stays paused: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
-    hint: `To boot it from its disks: ${claimCommand} --discard-copy, then start it. Only if the VM never ran at the destination: ${claimCommand} --resume-copy`,
+    hint: `To boot it from its disks: ${discard}, then start it. Only if the VM never ran at the destination: ${resume}`,
   });
 }

@@ -3,7 +3,7 @@
  * until it confirms that the VM runs.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
 /** The retry interval when the cluster's log rejects a proposal or the peer does not answer. */
@@ -26,7 +26,7 @@ export function enterResumeUnconfirmed(state: SourceState, why: string): void {
   const { parameters, to } = state.options;
   const { guestName, epoch } = parameters;
   const message = `${to} owns "${guestName}" now, but has not confirmed that it runs there: ${why} (epoch ${epoch})`;
-  const hint = `The VM's process on the source stays paused until ${to} answers. If you are certain that ${to} is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;
+  const hint = `The VM's process on the source stays paused until ${to} answers. If you are certain that ${to} is dead or powered off, run: ${shell`dwcp vm claim ${guestName} --host-is-fenced --from ${to}`}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // Put the hint into the progress text, because clients that watch a migration are shown no error
   // until it has failed.

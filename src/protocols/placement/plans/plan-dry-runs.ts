@@ -7,7 +7,7 @@
 import type { PlacementProblem, PlanGoal, StayingVm } from '../../../ports/placement.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { assert } from '../../../util/assert.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { type Cluster, findHostFacts, type MigrationRoute } from '../cluster.ts';
@@ -192,7 +192,7 @@ export class PlanDryRuns {
       return report.warnings?.length ? { warnings: report.warnings } : {};
     if (!supportsDryRun(this.#cluster, route)) return {};
     const { code = 'ERR_DWCP_TIMEOUT', message = 'there was no time' } = report?.problem ?? {};
-    const hint = `Check it with: dwcp migrate ${shellQuote(route.vm)} --to ${route.to} --check`;
+    const hint = `Check it with: ${shell`dwcp migrate ${route.vm} --to ${route.to} --check`}`;
     return { problem: { code, message: `the migration could not be checked: ${message}`, hint } };
   }
 }

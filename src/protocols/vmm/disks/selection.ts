@@ -14,6 +14,7 @@ import {
   type SharedDisk,
 } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { formatBytes } from '../../../util/units.ts';
 import type { NodeImage } from './backing-chain.ts';
 import { homeBitmapEpochOf } from './bitmaps.ts';
@@ -155,7 +156,7 @@ function isEncrypted(image: NodeImage): boolean {
 
 export function cannotCopyError(name: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
-    hint: `If both hosts can access this disk, pass --disk ${name}=shared.`,
+    hint: `If both hosts can access this disk, pass ${shell`--disk ${name}=shared`}.`,
   });
 }
 

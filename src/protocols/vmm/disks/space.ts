@@ -11,6 +11,7 @@ import type {
 } from '../../../ports/vmm/disk-images.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { wasNeverComplete } from './records.ts';
 
@@ -206,5 +207,5 @@ function noSpaceError(
 }
 
 function noSpaceHintFor({ disk }: TargetImage): string {
-  return `Free space there, or choose another path: --disk ${disk.name}=PATH.`;
+  return `Free space there, or choose another path: ${shell`--disk ${disk.name}=PATH`}.`;
 }

@@ -19,7 +19,7 @@ import type {
   TargetImageContent,
 } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import {
   isPartlyCopiedDevice,
   isUnchangedFormerDevice,
@@ -277,12 +277,11 @@ function checkOverwrite(
   if (!isRetry && evidence.samples?.isBlank !== true)
     throw unsuitableTargetError(disk, file, whyUnsafe);
   const state = isRetry ? 'An earlier copy of this disk to it failed' : 'It reads blank';
-  const choice = shellQuote(`${disk.name}=${file}`);
   throw unsuitableTargetError(
     disk,
     file,
     whyUnsafe,
-    `${state}. To use it: --disk ${choice} --overwrite`,
+    `${state}. To use it: ${shell`--disk ${disk.name}=${file} --overwrite`}`,
   );
 }
 

@@ -5,7 +5,7 @@
 import type { DomainOptions, LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { definitionChecksum, unsharedWritableFiles } from '../../libvirt/definition.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import {
@@ -140,14 +140,14 @@ export class AdoptDomain extends Procedure<Phase, void> {
         : this.knowledge.domains.vmOfUuid(uuid);
     if (conflictingVm !== null && loggedDefinition?.uuid !== uuid) {
       const what = `cannot adopt "${vm}": the cluster's VM "${conflictingVm}" has the same ${conflictingVm === vm ? 'name, but not the same UUID' : 'UUID'}`;
-      const hint = `Change it in libvirt, or remove that VM: dwcp vm undefine ${shellQuote(conflictingVm)}`;
+      const hint = `Change it in libvirt, or remove that VM: ${shell`dwcp vm undefine ${conflictingVm}`}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }
     const entry = knowledge.log().get(vm);
     if (entry !== null && (entry.owner !== knowledge.self || entry.migration !== null)) {
       const what = `cannot adopt "${vm}": it is ${entry.migration ? 'migrating from' : 'owned by'} "${entry.owner}"`;
       // A claim leaves an owner without a process, which need not be the host with the disks.
-      const hint = `See it with "dwcp status". If it has no process there, free it with: dwcp vm stop ${shellQuote(vm)} --already-off`;
+      const hint = `See it with "dwcp status". If it has no process there, free it with: ${shell`dwcp vm stop ${vm} --already-off`}`;
       return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
     }
     if (loggedDefinition === undefined || this.#options.disksAreCurrent) return null;

@@ -2,7 +2,7 @@
 import type { DomainSpec } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { unsharedWritableFiles, writableFilesOfSpec } from '../../libvirt/definition.ts';
 import { homeHostOf } from './knowledge.ts';
 
@@ -50,14 +50,13 @@ export function refusalToBoot(
 
 export function replacedDomainError(vm: string, host: string): DwcpError {
   const what = `"${vm}" was replaced on "${host}" by a domain with the same name and another UUID, which dwcp does not manage`;
-  const name = shellQuote(vm);
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `To keep the old domain, rename the new one. To manage the new one instead, run on ${host}: dwcp vm undefine ${name} && dwcp vm adopt --libvirt ${name}`,
+    hint: `To keep the old domain, rename the new one. To manage the new one instead, run on ${host}: ${shell`dwcp vm undefine ${vm}`} && ${shell`dwcp vm adopt --libvirt ${vm}`}`,
   });
 }
 
 export function outdatedDomainFilesError(vm: string, what: string): DwcpError {
-  const adopt = `dwcp vm adopt --libvirt ${shellQuote(vm)} --disks-are-current`;
+  const adopt = shell`dwcp vm adopt --libvirt ${vm} --disks-are-current`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Started this way, the VM could boot from outdated files. Start it where it last ran. Or give it the right disks with "virsh define" on a host that has them, and run there: ${adopt}`,
   });

@@ -5,7 +5,7 @@
 import type { LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { definitionChecksum } from '../../libvirt/definition.ts';
 import {
   type HostKnowledge,
@@ -67,12 +67,12 @@ function runningCopyError(vm: string, host: string): DwcpError {
 
 function savedMemoryError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" has saved memory on "${host}"`, {
-    hint: `Adopt it there. If that memory is out of date, run there: virsh managedsave-remove ${shellQuote(vm)}`,
+    hint: `Adopt it there. If that memory is out of date, run there: ${shell`virsh managedsave-remove ${vm}`}`,
   });
 }
 
 function rivalCopyError(vm: string, what: string): DwcpError {
-  const adopt = `dwcp vm adopt --libvirt ${shellQuote(vm)} --disks-are-current`;
+  const adopt = shell`dwcp vm adopt --libvirt ${vm} --disks-are-current`;
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
     `${what}, so dwcp cannot tell which copy is current`,

@@ -7,7 +7,7 @@ import type { DomainOverlay, LocalDomain } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { withPersistentTpmXml } from '../../libvirt/definition.ts';
 import { withMovedNvramDeclared } from '../../libvirt/shared-nvram.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
@@ -180,7 +180,7 @@ function unusedOverlaysOf(
 function strayCopyError(vm: string, self: string, host: string | null): DwcpError {
   const what = `"${vm}" runs on "${self}" outside the control of dwcp, but belongs on ${host ?? 'another host'}`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: `Two copies would corrupt its disks. If it runs there too, end this one: virsh destroy ${shellQuote(vm)}`,
+    hint: `Two copies would corrupt its disks. If it runs there too, end this one: ${shell`virsh destroy ${vm}`}`,
   });
 }
 

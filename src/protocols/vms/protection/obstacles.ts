@@ -1,7 +1,7 @@
 /** What keeps a VM from being protected by its host's lease, and what to do about it. */
 
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import type { OwnershipMachine } from '../../ownership/machine.ts';
 
 export const PROTECTION_VOTERS_MIN = 3;
@@ -34,7 +34,7 @@ export function protectionObstacle(
   state: HostBoundState | null,
   log: OwnershipMachine,
 ): ProtectionObstacle | null {
-  return clusterObstacle(log) ?? vmObstacle(shellQuote(vm), state);
+  return clusterObstacle(log) ?? vmObstacle(vm, state);
 }
 
 export function cannotProtectError(vm: string, { reason, remedy }: ProtectionObstacle): DwcpError {
@@ -65,11 +65,13 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
   if (state === null)
     return {
       reason: 'it has no definition from which another host could start it',
-      remedy: `Add one with "dwcp vm define ${vm} ...", or for a domain: dwcp vm adopt --libvirt ${vm}`,
+      remedy: `Add one with "${shell`dwcp vm define ${vm} ...`}", or for a domain: ${shell`dwcp vm adopt --libvirt ${vm}`}`,
     };
   const { isDomain, disk, disc, tpmState, nvram, sharedImage } = state;
-  const command = isDomain ? `dwcp vm adopt --libvirt ${vm}` : `dwcp vm define ${vm} ...`;
-  const declare = `declare that, with its other shared paths: ${command} --shared-disk PATH...`;
+  const command = isDomain
+    ? shell`dwcp vm adopt --libvirt ${vm} --shared-disk PATH...`
+    : shell`dwcp vm define ${vm} ... --shared-disk PATH...`;
+  const declare = `declare that, with its other shared paths: ${command}`;
   if (disk !== undefined)
     return {
       reason: `its disk ${disk} is local`,
@@ -85,12 +87,12 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
   if (disc !== undefined)
     return {
       reason: `its disc ${disc} is local`,
-      remedy: `${isDomain ? `Eject it with "virsh change-media ${vm} DRIVE --eject --config"` : 'Define the VM without it'}. If every host has it, ${declare}`,
+      remedy: `${isDomain ? `Eject it with "${shell`virsh change-media ${vm} DRIVE --eject --config`}"` : 'Define the VM without it'}. If every host has it, ${declare}`,
     };
   if (state.hasSavedMemory)
     return {
       reason: 'its memory is saved on its host',
-      remedy: `Resume it with: dwcp vm start ${vm}`,
+      remedy: `Resume it with: ${shell`dwcp vm start ${vm}`}`,
     };
   if (nvram === undefined) return null;
   if (sharedImage === undefined)
@@ -100,7 +102,7 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
     };
   return {
     reason: 'its UEFI variables are local until dwcp next starts or migrates it',
-    remedy: `Run "dwcp migrate ${vm} --to HOST", or while it is off "dwcp vm start ${vm}". If they stay local, the agent's log says why.`,
+    remedy: `Run "${shell`dwcp migrate ${vm} --to HOST`}", or while it is off "${shell`dwcp vm start ${vm}`}". If they stay local, the agent's log says why.`,
     nvramNeighbor: sharedImage,
   };
 }

@@ -3,7 +3,7 @@
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { isFailoverOperator } from '../../ownership/host-leases.ts';
 import { isEpochFromRecovery } from '../../ownership/recovery-record.ts';
 import { isRunEndCurrent, supersedesRunEnd } from '../../ownership/wanted.ts';
@@ -125,7 +125,7 @@ function describeWhyOff(
 ): string | null {
   const entry = knowledge.log().get(vm);
   const end = lastRunEnd(vm, knowledge);
-  const start = `dwcp vm start ${shellQuote(vm)}`;
+  const start = shell`dwcp vm start ${vm}`;
   if (end?.ending === 'stopped') return null;
   if (obstacle !== null && (end !== null || deadHosts.has(entry?.owner ?? ''))) return obstacle;
   if (end === null) return entry && describeWhyNeverRan(entry, knowledge);
@@ -147,7 +147,7 @@ function describeWhyNeverRan(
 ): string | null {
   if ((knowledge.log().histories.get(vm)?.ranEpoch ?? epoch) >= epoch) return null;
   if (by.type === 'claimed' && isFailoverOperator(by.operator))
-    return `its failover to ${owner} has not finished; if that lasts: dwcp vm start ${shellQuote(vm)}`;
+    return `its failover to ${owner} has not finished; if that lasts: ${shell`dwcp vm start ${vm}`}`;
   // Only the destination can tell this from a switchover that is under way.
   if (by.type === 'migrated' && owner === knowledge.self && !knowledge.isMigrating(vm))
     return `it has no process on ${owner} after its migration; see whether ${by.from} has a frozen copy: dwcp vm list --all`;
@@ -160,6 +160,6 @@ export function unfinishedStopWarnings(knowledge: HostKnowledge): readonly strin
     .filter((vm) => knowledge.hasProcess(vm) && isStopping(vm, knowledge))
     .map(
       (vm) =>
-        `${vm} was asked to stop but still runs, and would not be restarted after a failure; if its guest is not shutting down: dwcp vm stop ${shellQuote(vm)} --force`,
+        `${vm} was asked to stop but still runs, and would not be restarted after a failure; if its guest is not shutting down: ${shell`dwcp vm stop ${vm} --force`}`,
     );
 }

@@ -6,7 +6,7 @@
 import type { StoredSpec } from '../../../ports/vms.ts';
 import type { Writer, WrittenVolume } from '../../../ports/writers.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellQuote } from '../../../util/input/name.ts';
+import { shell } from '../../../util/shell.ts';
 import { hostDeclaredOffBy } from '../../ownership/host-leases.ts';
 import type { HostKnowledge } from '../procedure.ts';
 import { disksToOpen, type LoggedWriter, runningVms } from './logged.ts';
@@ -119,6 +119,8 @@ function remedyFor({ host, isSilent, vm, domain }: FoundWriter): string {
   if (isSilent)
     return `Start the agent on ${host}. If that host is powered off: dwcp host claim ${host} --host-is-fenced`;
   if (vm === undefined && domain === undefined) return 'End that process first.';
-  const command = vm ? `dwcp vm stop ${shellQuote(vm)}` : `virsh shutdown ${domain?.uuid}`;
+  const command = vm
+    ? shell`dwcp vm stop ${vm}`
+    : shell`virsh shutdown ${domain?.uuid ?? 'DOMAIN'}`;
   return `Give one of them another disk, or first run on that host: ${command}`;
 }

@@ -3,7 +3,7 @@ import type { GuestDescription } from '../../../../ports/hypervisor.ts';
 import type { Launch, NamedFile } from '../../../../ports/vmm/launch-data.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { shellQuote } from '../../../../util/input/name.ts';
+import { shell } from '../../../../util/shell.ts';
 import { type ContentComparison, compareContent } from './content.ts';
 
 /** How long to wait for hashes. A source waits 60 s for its answer, and 25 s in a dry run. */
@@ -59,7 +59,7 @@ function fileMismatchError(
 ): DwcpError {
   const role = use === 'backing' ? 'a backing file of disk' : 'the medium of disk';
   const name = use === 'boot' ? `${file} (${user})` : `${file}, ${role} "${user}",`;
-  const declareSharedHint = `If all hosts share it, declare it with --shared-disk ${shellQuote(file)}.`;
+  const declareSharedHint = `If all hosts share it, declare it with ${shell`--shared-disk ${file}`}.`;
   if (verdict === 'unread') {
     const what = `${name} is large, and the destination is still comparing it with the source's`;
     return new DwcpError('ERR_DWCP_TIMEOUT', what, {

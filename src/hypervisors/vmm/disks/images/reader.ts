@@ -16,6 +16,7 @@ import type { OutgoingDisk } from '../../../../ports/vmm/disk-parameters.ts';
 import { BLOCK_BYTES, blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
+import { shell } from '../../../../util/shell.ts';
 import { PageBatchSender } from './page-batches.ts';
 import { DiskSurveyReceiver } from './survey.ts';
 
@@ -148,7 +149,7 @@ export class NbdReader implements DiskReader {
         'ERR_DWCP_LOCAL_DISK',
         `the read-only image ${disk.file} differs between the two hosts, so the VM cannot use the destination's file`,
         {
-          hint: `Replace the file on the destination, or copy the source's image to another path: --disk ${disk.name}=PATH.`,
+          hint: `Replace the file on the destination, or copy the source's image to another path: ${shell`--disk ${disk.name}=PATH`}.`,
         },
       );
     }
