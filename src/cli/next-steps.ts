@@ -21,6 +21,7 @@ export const DEFAULT_HINTS_BY_CODE: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_GUEST_UNKNOWN: 'Check the name with: dwcp vm list',
   ERR_DWCP_GUEST_STATE:
     'See the state of the VM with "dwcp vm list", and try again when it has changed.',
+  ERR_DWCP_GUEST_BUSY: 'Try again when the job has ended.',
   ERR_DWCP_GUEST_FAILED: "Check the VM's log, and its state with: dwcp vm list",
   ERR_DWCP_QEMU_MISSING: 'Install QEMU 9 or newer, or set qemu.binary in the configuration.',
   ERR_DWCP_QMP: 'Fix the cause that QEMU names, then try again.',

@@ -17,6 +17,7 @@ export type ErrorCode =
   | 'ERR_DWCP_LIMIT' // a configured limit was reached
   | 'ERR_DWCP_GUEST_UNKNOWN' // no such guest on this host
   | 'ERR_DWCP_GUEST_STATE' // the guest is in a state that does not allow this
+  | 'ERR_DWCP_GUEST_BUSY' // somebody else's job, such as a backup, keeps the VM from migrating
   | 'ERR_DWCP_GUEST_FAILED' // the guest's process died or its control socket failed
   | 'ERR_DWCP_QEMU_MISSING' // no usable qemu-system; says how to get one
   | 'ERR_DWCP_QMP' // QEMU refused a QMP command
@@ -63,6 +64,7 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'ERR_DWCP_NO_QUORUM',
   'ERR_DWCP_STUCK',
   'ERR_DWCP_LIMIT',
+  'ERR_DWCP_GUEST_BUSY',
   'ERR_DWCP_HANDLER_FAILED',
 ]);
 

@@ -14,6 +14,7 @@ const QUERIES: Readonly<Record<string, BlockCommand>> = {
       locked: false,
       inserted: node.describe(),
     })),
+  'query-block-jobs': () => [],
   'query-named-block-nodes': ({ nodes }) =>
     nodes.flatMap((node) => [node.describe(), ...node.describeStorage()]),
   'query-blockstats': ({ drives, process }) =>

@@ -195,6 +195,11 @@ export class SimConnection implements LibvirtConnection {
     );
   }
 
+  /** The model has no jobs but migrations. */
+  foreignJob(id: DomainId, done: Completion<null>): void {
+    this.#callOnDomain<null>('foreignJob', id, done, (_, reply) => reply(succeeded(null)));
+  }
+
   abortJob(id: DomainId, done: Completion<void>): void {
     this.#callOnDomain('abortJob', id, done, (domain, reply) =>
       this.#phases.abortJob(domain, reply),

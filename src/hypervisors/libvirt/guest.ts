@@ -45,6 +45,7 @@ import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
 import { copyLocalNvram } from './disks/nvram.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
+import { refuseForeignJobs } from './foreign-jobs.ts';
 import { endJob } from './job.ts';
 import { metadataLaunchFields } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
@@ -366,6 +367,7 @@ export class DomainGuest implements Guest {
     if (this.#isMigrating || domain.isFrozen()) throw this.#migrationNotEndedError();
     // Without the hook, libvirt could take the shared images away from the destination.
     if (domain.host.hook.problem) throw domain.host.hook.problem;
+    yield* refuseForeignJobs(domain);
     const snapshots = yield* readSnapshots(domain);
     const liveXml = yield* this.#readXml(0);
     const { xml, cookie } = yield* this.#dryRunBeginMigration(snapshots);

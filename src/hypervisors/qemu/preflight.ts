@@ -1,6 +1,7 @@
 /** The checks that a running QEMU must pass before a migration. */
 
 import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
+import { firstBlockJobOf, vmBusyError } from '../../protocols/vmm/source/jobs.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { storage } from '../storage/storage.ts';
 import type { QmpClient } from '../vmm/qmp.ts';
@@ -28,16 +29,10 @@ export async function checkRelativeDiskPaths(qmp: QmpClient, pid: number): Promi
 }
 
 /** Refuses a VM with a running block job, which would crash QEMU at the switchover. */
-export async function refuseRunningBlockJobs(qmp: QmpClient): Promise<void> {
-  const [job] =
-    await qmp.ask<readonly { readonly device: string; readonly type: string }[]>(
-      'query-block-jobs',
-    );
-  if (job === undefined) return;
-  const what = `cannot migrate while a ${job.type} job runs on disk "${job.device}" (a QEMU block job)`;
-  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Wait until it has ended, or end it with block-job-cancel.',
-  });
+export async function refuseRunningBlockJobs(vm: string, qmp: QmpClient): Promise<void> {
+  const job = firstBlockJobOf(await qmp.ask('query-block-jobs'));
+  if (job !== null)
+    throw vmBusyError(vm, `a ${job.kind} job on disk "${job.device}"`, 'block-job-cancel');
 }
 
 /** The machine type by its versioned name, and the RAM size. */

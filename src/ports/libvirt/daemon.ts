@@ -66,6 +66,9 @@ export interface DomainState {
   readonly hasCrashed?: boolean;
 }
 
+/** libvirt pauses a domain with the same reason for a save and for an internal snapshot. */
+export type ForeignJob = 'backup' | 'dump' | 'save' | 'snapshot' | 'save or snapshot';
+
 export const XML_FLAGS = { secrets: 1, inactive: 2, migratable: 8 } as const;
 export const MIGRATE_FLAGS = {
   live: 1,
@@ -123,6 +126,8 @@ export interface LibvirtConnection {
   qmp(domain: DomainId, command: string, args: QmpArguments, done: Completion<unknown>): void;
   /** Whether a job such as a migration is active. */
   hasJob(domain: DomainId, done: Completion<boolean>): void;
+  /** The job that somebody else may have started, or null. A migration counts as none. */
+  foreignJob(domain: DomainId, done: Completion<ForeignJob | null>): void;
   abortJob(domain: DomainId, done: Completion<void>): void;
 
   /** The domain's snapshots and checkpoints, each after its parent. */

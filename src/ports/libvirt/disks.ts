@@ -1,4 +1,5 @@
 /** What a host provides for the disks of libvirt's domains. */
+
 import type { Completion } from '../../util/errors.ts';
 import type { GuestDescription } from '../hypervisor.ts';
 import type { DiskHost, ProcessDisks } from '../vmm/disk-host.ts';
@@ -6,6 +7,7 @@ import type { TargetImage } from '../vmm/disk-images.ts';
 import type { DiskParameters } from '../vmm/disk-parameters.ts';
 import type { LaunchFiles } from '../vmm/launch-data.ts';
 import type { DiskSpace } from '../warnings.ts';
+import type { XmlElement } from './xml.ts';
 
 export interface DomainDiskHost extends DiskHost {
   /** The targets of all migrations that are writing disks on this host. */
@@ -27,6 +29,7 @@ export interface ReadOnlyFileComparer {
    */
   describe(
     source: {
+      readonly domain: XmlElement;
       readonly pid: number;
       readonly blocks: unknown;
       readonly parameters: DiskParameters;

@@ -3,6 +3,7 @@
 import { dirname } from 'node:path';
 import type { DomainDiskHost, ReadOnlyFileComparer } from '../../../ports/libvirt/disks.ts';
 import type { DiskWriter } from '../../../ports/vmm/disk-host.ts';
+import { lostImageError } from '../../../protocols/libvirt/disks/checks.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -10,11 +11,7 @@ import { commandLine } from '../../process/find.ts';
 import { chownImage } from '../../storage/image-files.ts';
 import { storage } from '../../storage/storage.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
-import {
-  findLostFiles,
-  imageChainOf,
-  refuseLostFiles,
-} from '../../vmm/disks/contents/lost-files.ts';
+import { findLostFiles, imageChainOf, isFirmware } from '../../vmm/disks/contents/lost-files.ts';
 import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
 import { realDiskHost, realProcessDisks, reservedTargetsOf } from '../../vmm/disks/images/host.ts';
@@ -63,12 +60,16 @@ const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
       () => hashBootFiles({ args: commandLine(pid), workingDirectory: '/' }),
       () => {},
     ),
-  describe: ({ pid, blocks, parameters, declared }, done) =>
+  describe: ({ domain, pid, blocks, parameters, declared }, done) =>
     completeFromPromise(async () => {
       const drives = parseDrives(blocks, '/');
       const lostFiles = await findLostFiles(drives, pid, '/');
-      for (const drive of drives)
-        if (drive.medium) refuseLostFiles(drive, imageChainOf(drive.medium, '/'), lostFiles, []);
+      const lostImage = drives
+        .flatMap((drive) =>
+          drive.medium === null || isFirmware(drive) ? [] : imageChainOf(drive.medium, '/'),
+        )
+        .find((file) => lostFiles.has(file));
+      if (lostImage !== undefined) throw lostImageError(domain, lostImage);
       const source = {
         drives,
         args: commandLine(pid),

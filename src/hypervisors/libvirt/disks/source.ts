@@ -95,7 +95,7 @@ export class DomainDisks extends GuestDisks {
     const files =
       contents &&
       (yield* call<LaunchFiles>((done) =>
-        contents.describe({ pid, blocks, parameters: diskParameters, declared }, done),
+        contents.describe({ domain, pid, blocks, parameters: diskParameters, declared }, done),
       ));
     return { ...EMPTY_LAUNCH, ...files, disks: diskParameters };
   }

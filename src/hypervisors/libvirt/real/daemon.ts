@@ -16,6 +16,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../util/err
 import { toPromise } from '../../../util/promised.ts';
 import { readPools } from '../../storage/libvirt-pools.ts';
 import { readDiskWrites, readExceededThreshold } from './disk-writes.ts';
+import { readJobOfPause, readJobOfStatistics } from './foreign-job.ts';
 import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
 import { startJobKeeper } from './keeper.ts';
 import { type PoolAccess, withPoolVolumeRefresh } from './pool-volumes.ts';
@@ -62,6 +63,7 @@ const PROCEDURES = {
   state: 212,
   undefine: 231,
   list: 273,
+  jobStatistics: 298,
   begin: 302,
   prepare: 303,
   perform: 305,
@@ -213,6 +215,18 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
         // An incoming migration has no statistics.
         [LIBVIRT_ERROR_CODES.unsupportedOperation]: true,
       }),
+    foreignJob(id, done) {
+      const args = [domain(id), NO_FLAGS];
+      const askStatistics = (): void =>
+        ask(done, 'jobStatistics', args, readJobOfStatistics, {
+          [LIBVIRT_ERROR_CODES.invalidOperation]: null,
+          [LIBVIRT_ERROR_CODES.unsupportedOperation]: null,
+        });
+      // The statistics wait for QEMU's monitor, which a job that pauses the domain may occupy.
+      channel.call(buildRpcCall('state', args, readJobOfPause), (job) =>
+        job.ok && job.value === null ? askStatistics() : done(job),
+      );
+    },
     abortJob: (id, done) => ask(done, 'abortJob', [domain(id)], ignoreReply),
     beginMigration: (id, flags, done) =>
       ask(done, 'begin', [domain(id), parameters({}), int(flags)], (reply) => ({

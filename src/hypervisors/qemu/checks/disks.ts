@@ -1,7 +1,7 @@
 /** The check that the destination will have every disk that a VM writes to. */
 import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { localDiskError } from '../../../protocols/vmm/disks/selection.ts';
 import { workingDirectoryOf } from '../../process/find.ts';
 import { deviceIdOf } from '../../vmm/definition.ts';
 import {
@@ -29,13 +29,6 @@ export async function checkDisks(
     const files = imageChainOf(medium, workingDirectory);
     const [file = ''] = files;
     refuseLostFiles(drive, files, currentLostFiles, knownLostFiles);
-    if (medium.isReadOnly || sharedFiles.has(file)) continue;
-    throw new DwcpError(
-      'ERR_DWCP_LOCAL_DISK',
-      `cannot migrate the VM: disk "${deviceIdOf(name)}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`,
-      {
-        hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
-      },
-    );
+    if (!medium.isReadOnly && !sharedFiles.has(file)) throw localDiskError(deviceIdOf(name), file);
   }
 }

@@ -64,7 +64,7 @@ export async function checkSource(
     launch.lostFiles,
   );
   await checkRelativeDiskPaths(qmp, pid);
-  await refuseRunningBlockJobs(qmp);
+  await refuseRunningBlockJobs(name, qmp);
   if (options.isRepeat) await checkTapsUnchanged(name, launch, pid);
 }
 

@@ -3,10 +3,12 @@
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { protocolViolation } from '../../migration/errors.ts';
 import { isDwcpName } from '../../vmm/disks/bitmaps.ts';
 import type { BlockNode } from '../../vmm/disks/block-nodes.ts';
-import { cannotCopyError } from '../../vmm/disks/selection.ts';
+import { cannotCopyError, localDiskError } from '../../vmm/disks/selection.ts';
+import { find } from '../xml.ts';
 import { diskFilesOf, disksOf } from './domain-disks.ts';
 
 /** Throws for a writable disk that is neither copied nor known to be shared. */
@@ -21,12 +23,22 @@ export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskPar
     }
     if (isShareable && !shared.some((disk) => disk.file === file))
       throw shareableDiskCopyError(name, file);
-    if (coveredFiles.has(file)) continue;
-    const what = `cannot migrate the VM: disk "${name}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`;
-    throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-      hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
-    });
+    if (!coveredFiles.has(file)) throw localDiskError(name, file);
   }
+}
+
+/** For an image that was renamed, replaced or removed while QEMU has it open. */
+export function lostImageError(domain: XmlElement, file: string): DwcpError {
+  const vm = find(domain, 'name')?.text ?? '';
+  const disk = disksOf(domain).find((each) => each.file === file);
+  const isDisc = disk?.isReadOnly && disk.element.attributes['device'] !== 'disk';
+  const role = disk ? `the ${isDisc ? 'disc in' : 'image of disk'} "${disk.name}"` : 'an image';
+  const what = `cannot migrate the VM: ${file}, ${role}, was removed, renamed or replaced while the VM ran`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: isDisc
+      ? `Eject it once the guest is done with it: ${shell`virsh change-media ${vm} ${disk.name} --eject --live --force`}`
+      : 'Keep the VM running: its QEMU may have the only copy. If the file was renamed, rename it back. Otherwise move the disk to a new file with "virsh blockcopy".',
+  });
 }
 
 function shareableDiskCopyError(name: string, file: string): DwcpError {

@@ -154,6 +154,13 @@ function isEncrypted(image: NodeImage): boolean {
   );
 }
 
+export function localDiskError(name: string, file: string): DwcpError {
+  const what = `cannot migrate the VM: disk "${name}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Add --disks auto to copy the disk, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
+  });
+}
+
 export function cannotCopyError(name: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
     hint: `If both hosts can access this disk, pass ${shell`--disk ${name}=shared`}.`,
