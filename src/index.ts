@@ -76,6 +76,7 @@ export type { LibvirtAllowed, LibvirtFeature, LibvirtSettings } from './ports/li
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/migration.ts';
 export type {
+  DrainOptions,
   GroupMove,
   GroupMoves,
   HeldMove,

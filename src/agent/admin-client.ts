@@ -203,8 +203,8 @@ export class AdminClient {
     return JSON.parse((await this.call('listClusterVms', {})).json) as ClusterVm[];
   }
 
-  async setDrained(host: string, isDrained: boolean): Promise<void> {
-    await this.call('setDrained', { host, isDrained });
+  async setDrained(host: string, isDrained: boolean, goal?: PlanGoal): Promise<void> {
+    await this.call('setDrained', { host, isDrained, goal });
   }
 
   async definedVms(): Promise<readonly (DefinedVm | DefinedDomain)[]> {

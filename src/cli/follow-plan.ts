@@ -3,7 +3,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
+
 import { shell } from '../util/shell.ts';
+
 import { type JsonOption, printResult } from './output.ts';
 import { describeHeldPlan, describeMigrationChange } from './plan-display.ts';
 
@@ -28,19 +30,29 @@ export async function followPlan(
   options: JsonOption,
   plan: Plan,
 ): Promise<void> {
-  const { id } = plan;
+  const last = await printPlanUntilIdle(client, options, plan);
+  if (last.state === 'ended') requireAllMigrated(last);
+  else printResult(options, { plan: last }, describeHeldPlan(last));
+}
+
+/** Resolves with the plan once it has ended, or holds its copies for `--hold`. */
+export async function printPlanUntilIdle(
+  client: AdminClient,
+  options: JsonOption,
+  plan: Plan,
+): Promise<Plan> {
   let previous: Plan | null = null;
   let current = plan;
   for (;;) {
     printPlanProgress(options, previous, current);
-    if (current.state === 'ended') break;
-    if (current.isHolding && current.goal.hold) {
-      return printResult(options, { plan: current }, describeHeldPlan(current));
-    }
+    if (current.state === 'ended' || (current.isHolding && current.goal.hold)) return current;
     await delay(POLL_INTERVAL_MS);
     previous = current;
-    current = await fetchPlan(client, id);
+    current = await fetchPlan(client, plan.id);
   }
+}
+
+export function requireAllMigrated(current: Plan): void {
   const unmovedVms = [...current.moves.filter(({ state }) => state !== 'moved'), ...current.stays];
   const names = unmovedVms.map(({ vm }) => vm).join(', ');
   const mismatchedMigrations = current.moves.filter(
@@ -54,13 +66,22 @@ export async function followPlan(
     });
   }
   if (unmovedVms.length === 0) return;
-  const busy = current.moves.find(({ problem }) => problem?.code === 'ERR_DWCP_NOT_CONVERGING');
-  const remedy = busy
-    ? `Allow the downtime that they name: run the command again with --max-downtime-ceiling MS, or after: ${shell`dwcp vm set ${busy.vm} --max-downtime MS`}`
-    : 'Fix the cause and run the command again.';
   throw new DwcpError('ERR_DWCP_PLACEMENT', `these VMs were not migrated: ${names}`, {
-    hint: `The lines above say why. ${remedy}`,
+    hint: `The lines above say why. ${remedyFor(current)}`,
   });
+}
+
+function remedyFor({ goal, moves: migrations, stays }: Plan): string {
+  const busy = migrations.find(({ problem }) => problem?.code === 'ERR_DWCP_NOT_CONVERGING');
+  if (busy !== undefined)
+    return `Allow the downtime that they name: run the command again with --max-downtime-ceiling MS, or after: ${shell`dwcp vm set ${busy.vm} --max-downtime MS`}`;
+  const obeysSetting = ['evacuate', 'restore'].includes(goal.type) && goal.disks === undefined;
+  const needsCopy = stays.some(({ refusals }) =>
+    refusals.some(({ problem }) => problem?.hint?.includes('--disks auto')),
+  );
+  return obeysSetting && needsCopy
+    ? 'To copy local disks in every drain, run "dwcp config set drain.disks auto", and the command again.'
+    : 'Fix the cause and run the command again.';
 }
 
 function printPlanProgress({ json }: JsonOption, previous: Plan | null, current: Plan): void {

@@ -28,7 +28,7 @@ export function describePlan(plan: Plan, now: Date): string {
   const stayingSuffix = stays.length === 0 ? '' : `, ${stays.length} cannot migrate`;
   return [
     `plan ${id} (${describeGoal(goal)}): ${count}${describePlanDuration(migrations)}${stayingSuffix}`,
-    ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
+    ...(rows.length === 0 ? [] : [...describeOptions(goal), formatTable(header, rows)]),
     ...migrations.flatMap(({ vm, warnings = [] }) =>
       warnings.map((text) => `warning: ${vm}: ${text}`),
     ),
@@ -49,6 +49,21 @@ export function describePlan(plan: Plan, now: Date): string {
  */
 export function lateMigrations({ moves: migrations }: Plan): readonly PlannedMove[] {
   return migrations.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
+}
+
+function describeOptions(goal: PlanGoal): readonly string[] {
+  const flags = Object.entries({
+    '--disks': goal.disks,
+    '--max-downtime': goal.maxDowntimeMs,
+    '--max-downtime-ceiling': goal.maxDowntimeCeilingMs,
+    '--throttle': goal.throttlePercentMax,
+    '--allow-postcopy': goal.allowPostcopy,
+    '--use-reserve': goal.usesReserve,
+  }).flatMap(([flag, value = false]) => {
+    if (value === false) return [];
+    return value === true ? flag : `${flag} ${value}`;
+  });
+  return flags.length === 0 ? [] : [`with ${flags.join(' ')}`];
 }
 
 function describeOptimality({ isOptimal, goal, stays }: Plan): readonly string[] {
@@ -106,12 +121,16 @@ export function describeGoal({ type, subject }: PlanGoal): string {
 function describeStayingVm({ vm, refusals, conflict }: StayingVm): readonly string[] {
   if (refusals.length === 0) return [`${vm} stays: there is no other host`];
   const hostsByReason = new Map<string, string[]>();
-  for (const { host, rule, reason } of refusals) {
-    const key = `${rule}: ${reason}`;
+  for (const { host, rule, reason, problem } of refusals) {
+    const key = problem?.message ?? `${rule}: ${reason}`;
     hostsByReason.set(key, [...(hostsByReason.get(key) ?? []), host]);
   }
   const lines = [...hostsByReason].map(([reason, hosts]) => `  ${hosts.join(', ')}: ${reason}`);
-  return [`${vm} stays: every host is ruled out by ${conflict.join(' and ')}`, ...lines];
+  const [remedy, ...otherRemedies] = new Set(
+    refusals.flatMap(({ problem }) => problem?.hint ?? []),
+  );
+  const summary = remedy ?? `every host is ruled out by ${conflict.join(' and ')}`;
+  return [`${vm} stays: ${summary}`, ...otherRemedies.map((each) => `  or: ${each}`), ...lines];
 }
 
 /**

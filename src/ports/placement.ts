@@ -44,9 +44,10 @@ export interface Placement {
 export interface Maintenance {
   /**
    * Closes `host` in the replicated log: no start, failover or migration puts a VM there until
-   * `reopen`. Its VMs stay; an `evacuate` plan moves them.
+   * `reopen`. Its VMs stay; an `evacuate` plan moves them. `options` become the defaults of the
+   * `restore` plan, and add to those of an earlier call while the host is closed.
    */
-  drain(host: string): Promise<void>;
+  drain(host: string, options?: DrainOptions): Promise<void>;
   /** Opens a drained host again. A `restore` plan brings its VMs back. */
   reopen(host: string): Promise<void>;
   /**
@@ -174,7 +175,10 @@ export interface PlanGoal {
   readonly hold?: boolean | undefined;
   /** Holds them until this time, in milliseconds since 1970 by the planning host's clock. */
   readonly cutoverAt?: number | undefined;
-  /** What happens to disks that are not declared shared, as in a single migration. */
+  /**
+   * What happens to disks that are not declared shared, as in a single migration. For `evacuate`
+   * and `restore` the default is the setting `drain.disks`.
+   */
   readonly disks?: DiskPolicy | undefined;
   /** As in a single migration, for each VM whose rules have no downtime limit. */
   readonly maxDowntimeMs?: number | undefined;
@@ -185,6 +189,9 @@ export interface PlanGoal {
   /** Allows post-copy for each VM that can use it. A held migration never does. */
   readonly allowPostcopy?: boolean | undefined;
 }
+
+/** The options of a drain, which the cluster remembers for the host's `restore` plan. */
+export type DrainOptions = Omit<PlanGoal, 'type' | 'subject' | 'withinMs' | 'hold' | 'cutoverAt'>;
 
 export const PLANNED_MIGRATION_STATES = [
   'waiting',
@@ -270,6 +277,8 @@ export interface HostRefusal {
    */
   readonly name?: string | undefined;
   readonly reason: string;
+  /** The error of the migration's dry run, if that is the reason. */
+  readonly problem?: PlacementProblem | undefined;
 }
 
 /** Whether a VM may run on a host, and at what cost. */

@@ -1,6 +1,7 @@
 /** Maintenance and the view of the whole cluster, on three real agents. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -13,10 +14,16 @@ const SPEC = { kind: 'memory', memoryBytes: 2 ** 22, dirtyBytesPerSec: 0 } as co
 let cluster: DemoCluster;
 const at = (host: string) => clientOf(cluster, host);
 
+const ENV = { ...process.env, DWCP_NO_SETUP: '1' };
+const argsFor = (host: string, args: readonly string[]) => [
+  BIN,
+  ...args,
+  '--config',
+  join(cluster.directory, `${host}.yaml`),
+];
+
 function dwcp(host: string, ...args: string[]) {
-  const config = ['--config', join(cluster.directory, `${host}.yaml`)];
-  const env = { ...process.env, DWCP_NO_SETUP: '1' };
-  return spawnSync(process.execPath, [BIN, ...args, ...config], { encoding: 'utf8', env });
+  return spawnSync(process.execPath, argsFor(host, args), { encoding: 'utf8', env: ENV });
 }
 
 function shows(host: string, wanted: string): Promise<unknown> {
@@ -74,6 +81,27 @@ test('a drained host accepts no VM until it is restored, and then its VMs migrat
   const restored = dwcp('a', 'host', 'restore', 'b');
   assert.equal(restored.status, 0, restored.stderr);
   await shows('a', 'auto running b, plain stopped null');
+});
+
+test("a restore waits for a host that boots, wherever it is asked, and has the drain's options", async () => {
+  for (const asked of ['a', 'b']) {
+    const drained = dwcp('c', 'host', 'drain', 'b', '--max-downtime', '900');
+    assert.equal(drained.status, 0, drained.stderr);
+    await powerOff('b');
+    const impatient = dwcp(asked, 'host', 'restore', 'b', '--wait', '1s');
+    assert.match(impatient.stderr, /gave up after 1.0 s.*ERR_DWCP_PEER_UNREACHABLE/s);
+    const args = argsFor(asked, ['host', 'restore', 'b']);
+    const restore = spawn(process.execPath, args, { env: ENV, timeout: 120_000 });
+    let output = '';
+    for (const stream of [restore.stdout, restore.stderr])
+      stream.on('data', (text) => (output += text));
+    const closed = once(restore, 'close');
+    await until(() => /^waiting up to/m.test(output), 'the restore waits');
+    await cluster.restart('b');
+    assert.equal((await closed)[0], 0, output);
+    assert.match(output, /^with --max-downtime 900$/m);
+    await shows('a', 'auto running b, plain stopped null');
+  }
 });
 
 test('after a host reboots, only its autostart VM runs again, with a higher ownership epoch', async () => {

@@ -461,7 +461,8 @@ export class RunningNode implements DwcpNode {
 function maintenanceFacade({ placement: { drains }, vms, calls }: NodeActors): Maintenance {
   const validateHost = (host: string): string => validateInput(nodeId, 'the host', host);
   return {
-    drain: (host) => calls.begin((done) => drains.drain(validateHost(host), done)),
+    drain: (host, options) =>
+      calls.begin((done) => drains.drain(validateHost(host), done, options)),
     reopen: (host) => calls.begin((done) => drains.undrain(validateHost(host), done)),
     prepareShutdown: ({ isPowerOff = false } = {}) =>
       calls.ask(vms.shutdown, (done) => ({ type: 'prepare', isPowerOff, done })),

@@ -1,14 +1,19 @@
 /** Hosts that are closed for maintenance, as documents in the replicated log. */
 import { z } from 'zod';
+import type { DrainOptions } from '../../ports/placement.ts';
 import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { withDefaults } from '../../protocols/placement/goal-defaults.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
-import { vmNameSchema } from '../schemas.ts';
+import { validate, vmNameSchema } from '../schemas.ts';
+import { drainOptionsSchema } from './schemas.ts';
 
 interface Drain {
   readonly isDrained: boolean;
   /** The VMs that the host had. They are kept after it reopens, so that a failed return can be repeated. */
   readonly vms: readonly string[];
+  /** Kept like `vms`. Absent if there were none. */
+  readonly options?: DrainOptions | undefined;
   /** The host is permanently closed: it is there only to vote. */
   readonly isWitness?: boolean | undefined;
 }
@@ -20,11 +25,17 @@ const DRAIN_DOCUMENT_KIND: DocumentKind<Drain> = {
     isDrained: z.boolean(),
     vms: z.array(vmNameSchema).max(OWNERSHIP_LIMITS.vms),
     isWitness: z.boolean().optional(),
+    // An option that this release cannot read must not open the host.
+    options: drainOptionsSchema.optional().catch(undefined),
   }),
   // Voters agree on a drain even if a VM came or went between their commands.
   isEquivalentDraft: (ownDocument, draft) =>
-    ownDocument.isDrained === draft.isDrained && ownDocument.isWitness === draft.isWitness,
+    ownDocument.isDrained === draft.isDrained &&
+    ownDocument.isWitness === draft.isWitness &&
+    optionsTextOf(ownDocument) === optionsTextOf(draft),
 };
+
+const OPTIONS_HINT = 'See the options of a drain with: dwcp host drain --help';
 
 export class Drains {
   readonly #drainShelf: Shelf<Drain>;
@@ -44,16 +55,23 @@ export class Drains {
     return this.#drainShelf.get(host)?.vms ?? [];
   }
 
-  drain(host: string, done: Completion<void>): void {
+  optionsOfLastDrain(host: string): DrainOptions {
+    return this.#drainShelf.get(host)?.options ?? {};
+  }
+
+  drain(host: string, done: Completion<void>, submittedOptions: DrainOptions = {}): void {
+    const newOptions = validate(drainOptionsSchema, submittedOptions, 'the drain', OPTIONS_HINT);
     const nextDrainDocument = (): Outcome<Drain> => {
       const { machine } = this.#dependencies.applied;
       const refusal = refusalToDrain(host, machine);
       if (refusal !== null) return failed(refusal);
-      // A repeated drain must not forget the VMs that have left since the first.
-      const previousVms = this.has(host) ? this.vmsAtLastDrain(host) : [];
+      // A repeated drain must not forget the VMs that have left since the first, nor how they left.
+      const previous = this.has(host) ? this.#drainShelf.get(host) : null;
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
-      const vms = [...new Set([...previousVms, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
-      return succeeded({ ...this.#drainShelf.get(host), isDrained: true, vms });
+      const vms = [...new Set([...(previous?.vms ?? []), ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
+      const options = withDefaults(newOptions, previous?.options ?? {});
+      const hasOptions = Object.keys(options).length > 0;
+      return succeeded({ ...previous, isDrained: true, vms, ...(hasOptions && { options }) });
     };
     this.#drainShelf.change(host, nextDrainDocument, done);
   }
@@ -77,12 +95,18 @@ export class Drains {
   undrain(host: string, done: Completion<void>): void {
     const nextDrainDocument = (): Outcome<Drain | null> => {
       const drain = this.#drainShelf.get(host);
-      if (drain !== null) return succeeded({ vms: drain.vms, isDrained: false });
+      if (drain !== null)
+        return succeeded({ vms: drain.vms, options: drain.options, isDrained: false });
       const refusal = refusalToDrain(host, this.#dependencies.applied.machine);
       return refusal === null ? succeeded(null) : failed(refusal);
     };
     this.#drainShelf.change(host, nextDrainDocument, done);
   }
+}
+
+/** The schema puts the keys in its own order. */
+function optionsTextOf({ options = {} }: Drain): string {
+  return JSON.stringify(drainOptionsSchema.parse(options));
 }
 
 function refusalToDrain(host: string, machine: OwnershipMachine): DwcpError | null {

@@ -7,8 +7,9 @@ import type { Plan, PlanGoal } from '../../ports/placement.ts';
 import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { QemuCapabilityProbe } from '../../ports/vmm/host.ts';
-import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
+import { type Cluster, type HostFacts, hasAppliedLog } from '../../protocols/placement/cluster.ts';
 import { buildExactSolverTask } from '../../protocols/placement/exact/exact-task.ts';
+import { completeGoal } from '../../protocols/placement/goal-defaults.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
 import type { MigrationAttempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
 import { supportsDryRun } from '../../protocols/placement/plans/plan-dry-runs.ts';
@@ -287,8 +288,7 @@ class PlacementActor {
 
   #tick(context: Context): void {
     this.#answerWaitingRequests(context);
-    const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
-    this.#hasReplayedLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
+    this.#hasReplayedLog ||= hasAppliedLog(this.#options.ownership.group());
     const mayOrderMigrations =
       this.#plans.isRunning && this.#hasReplayedLog && this.#pendingPlanWrites === 0;
     if (mayOrderMigrations && this.#ensureQemuProbed(context)) {
@@ -328,8 +328,11 @@ class PlacementActor {
     const queriedAtUs = untilUs - HOST_REPORT_TIMEOUT_US;
     if (request.type === 'propose') {
       const cluster = this.#hosts.cluster(nowUs, queriedAtUs);
-      return this.#runInSlices(searchPlan(request.goal, cluster), context, (planned, now) =>
-        this.#improvePlanWithSolver(request, cluster, planned, now),
+      const { drains, view } = this.#options;
+      const lastDrain = drains.optionsOfLastDrain(request.goal.subject);
+      const goal = completeGoal(request.goal, lastDrain, view.settings()['drain.disks']);
+      return this.#runInSlices(searchPlan(goal, cluster), context, (planned, now) =>
+        this.#improvePlanWithSolver({ ...request, goal }, cluster, planned, now),
       );
     }
     const cluster = this.#hosts.cluster(nowUs);

@@ -38,17 +38,21 @@ export const convergenceOptionsSchema = z.object({
   allowPostcopy: z.boolean().optional(),
 });
 
+export const drainOptionsSchema = z.object({
+  assumedBytesPerSec: amount.positive().optional(),
+  usesReserve: z.boolean().optional(),
+  disks: z.enum(DISK_POLICIES).optional(),
+  maxDowntimeMs: z.int().min(1).max(DOWNTIME_MS_MAX).optional(),
+  ...convergenceOptionsSchema.shape,
+});
+
 export const goalSchema: z.ZodType<PlanGoal> = z.object({
   type: z.enum(['evacuate', 'place', 'rebalance', 'restore']),
   subject: text,
   withinMs: amount.positive().optional(),
-  assumedBytesPerSec: amount.positive().optional(),
-  usesReserve: z.boolean().optional(),
   hold: z.boolean().optional(),
   cutoverAt: z.int().positive().max(8.64e15).optional(),
-  disks: z.enum(DISK_POLICIES).optional(),
-  maxDowntimeMs: z.int().min(1).max(DOWNTIME_MS_MAX).optional(),
-  ...convergenceOptionsSchema.shape,
+  ...drainOptionsSchema.shape,
 });
 
 const commonMigrationFields = {
@@ -72,6 +76,7 @@ const refusal = z.object({
   rule: z.enum(PLACEMENT_RULES),
   name: name.optional(),
   reason: z.string(),
+  problem: problemSchema.optional(),
 });
 
 export const planSchema: z.ZodType<Plan> = z.object({

@@ -208,7 +208,8 @@ class ShutdownActor {
   #evacuate(context: Context): void {
     const { self, placement } = this.#dependencies;
     this.#evacuation = 'planning';
-    const goal = { type: 'evacuate', subject: self, usesReserve: true } as const;
+    // Whatever drain.disks says: a disk's copy could use up the time that the other VMs need.
+    const goal = { type: 'evacuate', subject: self, usesReserve: true, disks: 'shared' } as const;
     const done = context.completion<Plan>((outcome) => ({ type: 'planned', outcome }));
     const runPlan: Completion<Plan> = (plan) => {
       if (!plan.ok) return done(plan);

@@ -166,8 +166,10 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       const reports = await collectHostReports(node, (host) => migrations.guestsOf(host));
       return { json: JSON.stringify(clusterVms(node, reports)) };
     },
-    setDrained: ({ host, isDrained }) =>
-      isDrained ? node.maintenance.drain(host) : node.maintenance.reopen(host),
+    setDrained: ({ host, isDrained, goal }) =>
+      isDrained
+        ? node.maintenance.drain(host, goal ? goalFromWire(goal) : {})
+        : node.maintenance.reopen(host),
     prepareShutdown: ({ isPowerOff }) => node.maintenance.prepareShutdown({ isPowerOff }),
     listDefinedVms: async () => ({
       json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),

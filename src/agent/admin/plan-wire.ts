@@ -91,6 +91,10 @@ function plannedMigrationFromWire({ hold, ...wire }: admin.PlannedMove): Planned
   });
 }
 
-function refusalFromWire(wire: admin.HostRefusal): HostRefusal {
-  return narrowToUnions(omitEmpty(wire, 'name'));
+function refusalFromWire({ problem: wireProblem, ...wire }: admin.HostRefusal): HostRefusal {
+  const problem = problemFromWire(wireProblem);
+  return narrowToUnions({
+    ...omitEmpty(wire, 'name'),
+    ...(problem && { problem }),
+  });
 }

@@ -71,7 +71,11 @@ export function printReceipt(receipt: MigrationReceipt, options: JsonOption): vo
   process.exitCode = exitCodeOf(mismatchError);
 }
 
-export function warnOfPostcopy({ allowPostcopy }: { readonly allowPostcopy?: boolean }): void {
+export function warnOfPostcopy({
+  allowPostcopy,
+}: {
+  readonly allowPostcopy?: boolean | undefined;
+}): void {
   if (allowPostcopy !== true) return;
   process.stderr.write(
     'warning: post-copy is allowed. If it is used, losing either host before the last page arrives loses the VM, and memory is not verified.\n',

@@ -1,10 +1,12 @@
 /** The whole input of placement: the hosts' reports on themselves and their VMs, and the operators' rules. */
+import type { GroupView } from '../../ports/group/ownership.ts';
 import type { CpuNeeds } from '../../ports/hypervisor.ts';
 import {
   type GroupMove,
   type HostLimits,
   type MoveEstimate,
   NO_HOST_LIMITS,
+  type PlacementProblem,
   type VmRules,
 } from '../../ports/placement.ts';
 import type { QemuCapabilities } from '../../ports/vmm/host.ts';
@@ -79,7 +81,7 @@ export interface VmFacts {
   /** Its host runs dry runs for plans. Absent for the test VM. */
   readonly canCheck?: boolean;
   /** From dry runs: why hosts would refuse the VM, and the used size of the disks to copy. */
-  readonly refusedBy?: ReadonlyMap<string, string> | undefined;
+  readonly refusedBy?: ReadonlyMap<string, PlacementProblem> | undefined;
   readonly diskBytes?: number | undefined;
 }
 
@@ -159,4 +161,9 @@ export function heldMigrationReservedBytes(
 ): number {
   const copies = findHostFacts(cluster, to)?.heldCopies ?? {};
   return Object.hasOwn(copies, vm) ? (copies[vm] ?? 0) : 0;
+}
+
+/** False while a restarted agent still knows no rules and no drains, and without a leader. */
+export function hasAppliedLog({ leader, appliedIndex, commitIndex }: GroupView): boolean {
+  return leader !== null && appliedIndex >= Math.max(1, commitIndex);
 }

@@ -1,5 +1,5 @@
 /** Placement rules that depend only on one VM and one host, not on where other VMs run. */
-import type { HostRefusal, VmRules } from '../../ports/placement.ts';
+import type { HostRefusal, PlacementProblem, VmRules } from '../../ports/placement.ts';
 import type { HostFacts, VmFacts } from './cluster.ts';
 
 type RefusalReason = Omit<HostRefusal, 'host'>;
@@ -7,14 +7,19 @@ type RefusalReason = Omit<HostRefusal, 'host'>;
 /** The name of the rule that a failed dry run stands for. */
 export const DRY_RUN_RULE_NAME = 'migrate --check';
 
-export function dryRunRefusal(reason: string): RefusalReason {
-  return { rule: 'state', name: DRY_RUN_RULE_NAME, reason };
+/** The name of the rule that keeps a domain off a host without libvirt. */
+export const LIBVIRT_RULE_NAME = 'libvirt';
+
+export function dryRunRefusal(problem: PlacementProblem): RefusalReason {
+  const { message, hint } = problem;
+  const reason = hint === null ? message : `${message}. ${hint}`;
+  return { rule: 'state', name: DRY_RUN_RULE_NAME, reason, problem };
 }
 
 export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): readonly HostRefusal[] {
-  const dryRunReason = vm.refusedBy?.get(host.name);
+  const dryRunProblem = vm.refusedBy?.get(host.name);
   const reasons = [
-    ...(dryRunReason === undefined ? [] : [dryRunRefusal(dryRunReason)]),
+    ...(dryRunProblem === undefined ? [] : [dryRunRefusal(dryRunProblem)]),
     ...(vm.held === null ? [] : [{ rule: 'state', reason: vm.held } as const]),
     ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned the VM' } as const] : []),
     ...machineMismatchRefusals(vm, host),
@@ -36,7 +41,10 @@ function machineMismatchRefusals(vm: VmFacts, host: HostFacts): readonly Refusal
     // Ignore a different CPU model if the host reports its CPU features, which are compared
     // instead. A newer CPU is fine, because QEMU can hide its extra features.
     if (property === 'processor' && offeredCpuFeatures(vm, host) !== undefined) return [];
-    return [{ rule: 'machine', reason: `that host lacks the ${property} ${needed}` }];
+    const reason = `that host lacks the ${property} ${needed}`;
+    return [
+      { rule: 'machine', ...(property === 'hypervisor' && { name: LIBVIRT_RULE_NAME }), reason },
+    ];
   });
 }
 

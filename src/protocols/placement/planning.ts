@@ -1,5 +1,6 @@
 /** Turns a goal into migrations, ordered so that each is legal after those before it. */
 import type {
+  HostRefusal,
   PlacementProblem,
   Plan,
   PlanGoal,
@@ -149,6 +150,13 @@ class Planner {
     const vmsToBringBack = names
       .flatMap((name) => checker.vm(name) ?? [])
       .filter((vm) => this.#originalHostOf(vm) !== host);
+    const { ownerOf, unresponsiveHosts } = this.#cluster;
+    for (const name of names) {
+      const owner = checker.vm(name) === undefined && ownerOf?.(name);
+      if (!owner || !unresponsiveHosts.includes(owner)) continue;
+      const reason = `the VM is on "${owner}", which does not answer`;
+      this.#noteStay(name, [{ host: checker.hostName(host), rule: 'answer', reason }]);
+    }
     // The members of an affinity group may return one by one.
     const targets = new Map(vmsToBringBack.map((vm) => [vm, host]));
     for (const vm of vmsToBringBack) {
@@ -156,11 +164,7 @@ class Planner {
       if (refusals.length === 0) this.#applyAssignments([{ vm, host }]);
       else {
         targets.delete(vm);
-        const { name } = checker.facts(vm);
-        this.#stayingVms = [
-          ...this.#stayingVms,
-          { vm: name, refusals, conflict: smallestConflictingRuleSet(refusals) },
-        ];
+        this.#noteStay(checker.facts(vm).name, refusals);
       }
       yield;
     }
@@ -223,11 +227,12 @@ class Planner {
       ...otherHostRefusals,
       ...unresponsiveRefusals,
     ];
-    const { name } = this.#checker.facts(vm);
-    this.#stayingVms = [
-      ...this.#stayingVms,
-      { vm: name, refusals, conflict: smallestConflictingRuleSet(refusals) },
-    ];
+    this.#noteStay(this.#checker.facts(vm).name, refusals);
+  }
+
+  #noteStay(vm: string, refusals: readonly HostRefusal[]): void {
+    const conflict = smallestConflictingRuleSet(refusals);
+    this.#stayingVms = [...this.#stayingVms, { vm, refusals, conflict }];
   }
 
   /**

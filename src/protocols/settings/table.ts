@@ -3,6 +3,7 @@
  * name a program, a fence device, a secret or an allow list.
  */
 import type { z } from 'zod';
+import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import type { SettingValue } from '../../ports/settings.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { NO_FENCING } from '../../ports/vms.ts';
@@ -67,6 +68,12 @@ export const SETTINGS = {
     default: DEFAULT_SHUTDOWN.timeoutMs,
     help: 'How long the evacuation before a shutdown may take, and then how long each guest may take before it is saved or killed.',
     hostOption: 'shutdown.timeoutMs',
+  }),
+  'drain.disks': row({
+    schema: keyword(DISK_POLICIES),
+    default: 'shared',
+    help: 'The default of --disks for "host drain", "host restore" and "evacuate". With "auto" they copy local disks.',
+    hostOption: null,
   }),
   'migrations.concurrent': row({
     schema: integerInRange({ min: 1, max: 64 }),

@@ -10,7 +10,7 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../a
 import { parseCutoverEpochMs, parseMsUntilDeadline } from '../../deadline.ts';
 import { runAndFollowPlan } from '../../follow-plan.ts';
 import { flagOf } from '../../migrate-flags.ts';
-import { addCommand, printResult } from '../../output.ts';
+import { addCommand, type JsonOption, printResult } from '../../output.ts';
 import { describePlan, lateMigrations } from '../../plan-display.ts';
 import { warnOfPostcopy } from '../migrate.ts';
 
@@ -21,11 +21,11 @@ export interface PlanGoalOptions extends ConnectionOptions {
   readonly cutoverAt?: string;
   readonly assumeRate?: string;
   readonly useReserve?: true;
-  readonly disks: DiskPolicy;
+  readonly disks?: DiskPolicy;
   readonly maxDowntime?: number;
   readonly maxDowntimeCeiling?: number;
   readonly throttle?: number;
-  readonly allowPostcopy?: true;
+  readonly allowPostcopy?: boolean;
 }
 
 export function addPlanGoalCommands(program: Command): void {
@@ -73,36 +73,46 @@ export function addPlanGoalCommand(
   const helpText = 'only show the plan; "dwcp plan run" accepts it for ten minutes';
   const command = addCommand(program, usage, description, example)
     .option('--dry-run', helpText)
-    .addOption(flagOf(MIGRATE_OPTIONS.disks))
+    .addOption(flagOf(MIGRATE_OPTIONS.disks).default(undefined))
     .addOption(flagOf(MIGRATE_OPTIONS.maxDowntimeMs))
     .addOption(flagOf(MIGRATE_OPTIONS.maxDowntimeCeilingMs))
     .addOption(flagOf(MIGRATE_OPTIONS.throttlePercentMax))
     .addOption(flagOf(MIGRATE_OPTIONS.allowPostcopy))
+    .option('--no-allow-postcopy', 'never use post-copy, whatever the default is')
     .option('--assume-rate <rate>', 'throughput to assume for unmeasured links, such as 1Gbit/s')
     .option('--use-reserve', 'allow the plan to use failover capacity');
   return addConnectionOptions(command);
 }
 
-export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Promise<void> {
+export function goalOf(baseGoal: PlanGoal, options: PlanGoalOptions, now = new Date()): PlanGoal {
   const { by, assumeRate, useReserve, hold, cutoverAt, disks } = options;
-  const now = new Date();
-  const goal: PlanGoal = {
+  return {
     ...baseGoal,
     withinMs: by === undefined ? undefined : parseMsUntilDeadline(by, now),
     assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
     usesReserve: useReserve,
     hold,
-    disks: disks === 'shared' ? undefined : disks,
+    disks,
     cutoverAt: cutoverAt === undefined ? undefined : parseCutoverEpochMs(cutoverAt, now),
     maxDowntimeMs: options.maxDowntime,
     maxDowntimeCeilingMs: options.maxDowntimeCeiling,
     throttlePercentMax: options.throttle,
     allowPostcopy: options.allowPostcopy,
   };
-  warnOfPostcopy(options);
+}
+
+/** The plan's goal may have options that the command did not, from a drain or a setting. */
+export function showPlan(plan: Plan, options: JsonOption, now = new Date()): void {
+  warnOfPostcopy(plan.goal);
+  printResult(options, { plan }, describePlan(plan, now));
+}
+
+export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Promise<void> {
+  const now = new Date();
+  const goal = goalOf(baseGoal, options, now);
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
-    printResult(options, { plan }, describePlan(plan, now));
+    showPlan(plan, options, now);
     checkPlanMeetsDeadline(plan);
     if (options.dryRun === true) throwIfMigrationsRefused(plan);
     else await runAndFollowPlan(client, options, plan.id);

@@ -57,7 +57,7 @@ export class PlanDryRuns {
   readonly #pendingRouteKeys = new Set<string>();
   readonly #reportByRoute = new Map<string, DryRunReport>();
   /** For each VM, the hosts that are ruled out, with the reasons. */
-  readonly #refusedHostsByVm = new Map<string, Map<string, string>>();
+  readonly #refusedHostsByVm = new Map<string, Map<string, PlacementProblem>>();
 
   constructor(goal: PlanGoal, cluster: Cluster, planned: PlannedSteps) {
     this.#goal = goal;
@@ -107,30 +107,28 @@ export class PlanDryRuns {
     const diskBytesByHost = new Map<string, number>();
     let hasRuledOutRoute = false;
     for (const route of this.#plannedSteps.steps) {
-      const reason = this.#refusalReason(route, diskBytesByHost);
-      if (reason === null) continue;
-      const hosts = this.#refusedHostsByVm.get(route.vm) ?? new Map<string, string>();
+      const problem = this.#refusalOf(route, diskBytesByHost);
+      if (problem === null) continue;
+      const hosts = this.#refusedHostsByVm.get(route.vm) ?? new Map<string, PlacementProblem>();
       assert(!hosts.has(route.to), 'a plan avoids the hosts that were ruled out');
-      this.#refusedHostsByVm.set(route.vm, hosts.set(route.to, reason));
+      this.#refusedHostsByVm.set(route.vm, hosts.set(route.to, problem));
       hasRuledOutRoute = true;
     }
     return hasRuledOutRoute;
   }
 
   /** `diskBytesByHost` has each host's disk space that earlier migrations of the plan take. */
-  #refusalReason(route: MigrationRoute, diskBytesByHost: Map<string, number>): string | null {
+  #refusalOf(route: MigrationRoute, diskBytesByHost: Map<string, number>): PlacementProblem | null {
     const report = this.#reportByRoute.get(routeKeyOf(route));
     if (report === undefined) return null;
-    if (report.type === 'refused') {
-      const { message, hint } = report.problem;
-      if (this.#maySucceedDespiteProblem(route, report.problem)) return null;
-      return hint === null ? message : `${message}. ${hint}`;
-    }
+    if (report.type === 'refused')
+      return this.#maySucceedDespiteProblem(route, report.problem) ? null : report.problem;
     const { neededBytes = 0, roomBytes: availableBytes = 0 } = report.space ?? {};
     const reservedBytes = diskBytesByHost.get(route.to) ?? 0;
     if (neededBytes > 0 && reservedBytes > 0 && reservedBytes + neededBytes > availableBytes) {
       const freeSpaceText = formatBytes(Math.max(0, availableBytes - reservedBytes));
-      return `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${freeSpaceText}`;
+      const message = `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${freeSpaceText}`;
+      return { code: NO_CAPACITY_CODE, message, hint: null };
     }
     diskBytesByHost.set(route.to, reservedBytes + neededBytes);
     return null;
@@ -172,7 +170,7 @@ export class PlanDryRuns {
     const skippedVms = [...this.#refusedHostsByVm]
       .filter(([vm]) => !plannedVms.has(vm))
       .map(([vm, hosts]): StayingVm => {
-        const refusals = [...hosts].map(([host, reason]) => ({ host, ...dryRunRefusal(reason) }));
+        const refusals = [...hosts].map(([host, problem]) => ({ host, ...dryRunRefusal(problem) }));
         return { vm, refusals, conflict: [DRY_RUN_RULE_NAME] };
       });
     return {

@@ -77,6 +77,8 @@ export class PlanTable {
       moves: steps.map((step) => ({ problem: null, ...step, state: 'waiting' })),
     };
     this.#proposals.set(id, { plan, expiresAtUs: nowUs + PROPOSED_PLAN_TTL_US });
+    // A command that waits proposes many plans without migrations. They must not displace others.
+    evictOldestPlans(this.#proposals, (each) => each.plan !== plan && each.plan.moves.length === 0);
     evictOldestPlans(this.#proposals, () => true);
     return plan;
   }
@@ -178,6 +180,8 @@ export function* searchPlan(
 ): InterruptibleWork<Outcome<PlannedSteps>> {
   const planned = yield* planInterruptibly(goal, cluster);
   if (planned === null) return failed(unknownHostOrVmError(goal, cluster));
+  if (goal.type === 'restore' && cluster.shuttingDown?.includes(goal.subject))
+    return failed(stillShuttingDownError(goal.subject));
   const conflictError = conflictingPlanError(goal, cluster);
   return conflictError === null ? succeeded(planned) : failed(conflictError);
 }
@@ -200,6 +204,12 @@ function conflictingPlanError({ type, subject }: PlanGoal, { hosts }: Cluster): 
     });
   }
   return null;
+}
+
+function stillShuttingDownError(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `host "${host}" is shutting down`, {
+    hint: 'Repeat the command when it is back. If it stays up, restart its agent.',
+  });
 }
 
 function unknownHostOrVmError(
