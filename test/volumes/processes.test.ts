@@ -7,12 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { LocalWriters, type LocalWritersDependencies } from '../../src/actors/vms/writers/local.ts';
-import {
-  WriterFinder,
-  type WriterFinderDependencies,
-} from '../../src/actors/vms/writers/search.ts';
 import { realProcessInspector } from '../../src/hypervisors/vmm/volumes/processes.ts';
-import type { StoredSpec } from '../../src/ports/vms.ts';
 import type {
   HostProcess,
   ProcessInspector,
@@ -20,10 +15,9 @@ import type {
   Writer,
 } from '../../src/ports/writers.ts';
 import { isStorageDaemon } from '../../src/protocols/vms/writers/processes.ts';
-import { systemClock } from '../../src/system/clock.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
+import { succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { call, runStepsWithoutClock } from '../../src/util/steps.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
 test('the search finds the processes that write to a volume under any name, and none that read it', async (t) => {
   const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-writers-'));
@@ -55,12 +49,20 @@ test('the search finds the processes that write to a volume under any name, and 
   assert.deepEqual(await writers(qemu), ['appender null']);
 });
 
-test('a QEMU on storage that hangs may write to any volume there, but to no other', async () => {
-  const resolve: ProcessInspector['resolve'] = (path, done) => {
-    if (!path.startsWith('/hung/')) done(succeeded({ realPath: path, localId: path }));
+test('a QEMU on storage that stays silent may write to any volume there, but to no other', async () => {
+  const timers: { atUs: number; fire: () => void }[] = [];
+  const setTimer = (atUs: number, fire: () => void) => {
+    const timer = { atUs, fire };
+    timers.push(timer);
+    return { cancel: () => Object.assign(timer, { fire: () => {} }) };
   };
+  const delaysUs: Record<string, number> = { '/san/b': 0, '/late/b': 2_500_000 };
+  const resolve: ProcessInspector['resolve'] = (path, done) =>
+    void setTimer(delaysUs[path] ?? Infinity, () =>
+      done(succeeded({ realPath: path, localId: path })),
+    );
   const knowledge = { disksOf: () => [] };
-  const dependencies = { clock: systemClock(), processes: { resolve }, knowledge };
+  const dependencies = { clock: { nowUs: () => 0, setTimer }, processes: { resolve }, knowledge };
   const local = new LocalWriters(dependencies as unknown as LocalWritersDependencies);
   const qemu = { pid: 7, startTicks: 1, program: 'kvm', qemuArgs: [], isContained: false };
   const processes = [
@@ -68,39 +70,16 @@ test('a QEMU on storage that hangs may write to any volume there, but to no othe
   ];
   const writersOf = (location: string): Promise<readonly Writer[]> => {
     const volume = { location, servers: [], isShared: true, isShareable: false };
-    return toPromise((done) =>
-      runStepsWithoutClock(local.writersOf([volume], processes, []), done),
-    );
+    return toPromise((done) => {
+      runStepsWithoutClock(local.writersOf([volume], processes, [], 3_000_000), done);
+      while (timers.length > 0)
+        timers
+          .sort((a, b) => a.atUs - b.atUs)
+          .shift()
+          ?.fire();
+    });
   };
   assert.deepEqual(await writersOf('/san/b'), []);
+  assert.deepEqual(await writersOf('/late/b'), []);
   assert.equal((await writersOf('/hung/link'))[0]?.isUncertain, true);
-});
-
-test('storage that answers late once refuses no adoption, and storage that stays silent does', async () => {
-  const volumes = [{ location: 'rbd:pool/db', servers: [], isShared: true, isShareable: false }];
-  const suspect = { pid: 7, startTicks: 1, program: 'kvm', volumes, isUncertain: true };
-  const silence = failed(new DwcpError('ERR_DWCP_TIMEOUT', 'no answer'));
-  /** The peer repeats its last answer. */
-  const adopt = (...answers: Outcome<readonly Writer[]>[]): Promise<void> => {
-    const nothing = () => call((done) => done(succeeded([])));
-    const local = { processes: nothing, writersOf: nothing };
-    const askPeer: WriterFinderDependencies['call'] = (_peer, _request, done) =>
-      done((answers.length > 1 ? answers.shift() : answers[0]) ?? assert.fail());
-    const hosts = { list: () => [{ host: 'b' }] };
-    const log = { get: () => null, list: () => [], histories: new Map(), hosts };
-    const knowledge = {
-      self: 'a',
-      log: () => log,
-      disksOf: () => volumes,
-      isMigrating: () => false,
-      group: () => ({ consensus: { engine: 'raft' } }),
-    };
-    const dependencies = { local, knowledge, call: askPeer, reports: new Map() };
-    const finder = new WriterFinder(dependencies as unknown as WriterFinderDependencies);
-    const spec = { kind: 'libvirt' } as StoredSpec & { kind: 'libvirt' };
-    return toPromise((done) => runStepsWithoutClock(finder.beforeDomainAdoption('db', spec), done));
-  };
-  await adopt(succeeded([suspect]), succeeded([]));
-  await assert.rejects(adopt(succeeded([suspect])), /whose storage does not answer there/);
-  await assert.rejects(adopt(succeeded([suspect]), silence), /whose storage does not answer there/);
 });

@@ -32,7 +32,7 @@ export interface LocalProcess extends HostProcess {
   readonly domain: ActiveDomain | undefined;
 }
 
-/** A few of these must fit into the time that another host waits for this one. */
+/** The least time that a lookup gets. */
 const RESOLVE_TIMEOUT_US = 1_000_000;
 
 export class LocalWriters {
@@ -65,14 +65,18 @@ export class LocalWriters {
     });
   }
 
-  /** Those of `processes` and `startingVms` that have one of the volumes, under the name by which it was asked for. */
+  /**
+   * Those of `processes` and `startingVms` that have one of the volumes, under the name by which it was asked for.
+   * A volume whose storage has not answered by `deadlineUs` makes writers uncertain.
+   */
   *writersOf(
     wanted: readonly WrittenVolume[],
     processes: readonly LocalProcess[],
     startingVms: readonly Writer[],
+    deadlineUs: number,
   ): Steps<readonly Writer[]> {
     const unresolved = new Set<string>();
-    const resolved = yield* this.resolve(wanted, (path) => unresolved.add(path));
+    const resolved = yield* this.resolve(wanted, deadlineUs, (path) => unresolved.add(path));
     const matching = (volumes: readonly WrittenVolume[]): readonly WrittenVolume[] =>
       volumes.flatMap((volume) => {
         const asked = resolved.find((each) => isSameVolume(each, volume, true));
@@ -106,6 +110,7 @@ export class LocalWriters {
   /** The volumes as their paths lead to them here. One whose storage fails or hangs stays as it is. */
   *resolve(
     volumes: readonly WrittenVolume[],
+    deadlineUs: number = this.#dependencies.clock.nowUs() + RESOLVE_TIMEOUT_US,
     onUnresolved: (path: string) => void = () => {},
   ): Steps<readonly WrittenVolume[]> {
     const { clock, processes } = this.#dependencies;
@@ -117,7 +122,8 @@ export class LocalWriters {
         if (outcome.ok) found.set(path, outcome.value);
         done(succeeded(undefined));
       });
-    yield* waitAtMost(clock, RESOLVE_TIMEOUT_US, (done) => forAllDisks([...paths], resolve, done));
+    const timeoutUs = Math.max(RESOLVE_TIMEOUT_US, deadlineUs - clock.nowUs());
+    yield* waitAtMost(clock, timeoutUs, (done) => forAllDisks([...paths], resolve, done));
     for (const path of paths) if (!found.has(path)) onUnresolved(path);
     return volumes.map((volume) => ({ ...volume, ...found.get(volume.location) }));
   }

@@ -37,8 +37,8 @@ export interface WriterFinderDependencies extends LocalWritersDependencies {
 
 /** Well below the time that the host which asked for the start waits for it. */
 const ANSWER_TIMEOUT_MS = 5_000;
-/** Sound storage misses a host's short time limits too, if that host is overloaded for a moment. */
-const UNCERTAIN_LOOKS_MAX = 3;
+/** Most of that time, because sound storage answers late too if its host is overloaded for a moment. */
+const LOOKUP_TIMEOUT_US = 3_000_000;
 
 export class WriterFinder {
   readonly #dependencies: WriterFinderDependencies;
@@ -105,14 +105,7 @@ export class WriterFinder {
     if (volumes.length === 0) return;
     this.#searches.add(search);
     try {
-      let answers = yield* this.#askAllHosts(search, isOwn);
-      for (let looks = 1; looks < UNCERTAIN_LOOKS_MAX && answers.some(isUncertain); looks += 1) {
-        const later = yield* this.#askAllHosts(search, isOwn);
-        // A host that has fallen silent may still have the writers that it named before.
-        answers = later.map(
-          (each) => (each.isSilent && answers.find(({ host }) => host === each.host)) || each,
-        );
-      }
+      const answers = yield* this.#askAllHosts(search, isOwn);
       const refusal = writerRefusal(search, knowledge, answers);
       if (refusal !== null) throw refusal;
       this.#forgetEndedStarts();
@@ -168,7 +161,8 @@ export class WriterFinder {
     volumes: readonly WrittenVolume[],
     isOwn: (process: LocalProcess) => boolean = () => false,
   ): Steps<readonly Writer[]> {
-    const { local, knowledge } = this.#dependencies;
+    const { local, knowledge, clock } = this.#dependencies;
+    const deadlineUs = clock.nowUs() + LOOKUP_TIMEOUT_US;
     this.#forgetEndedStarts();
     const starting = [...this.#searches, ...this.#passedSearchByVm.values()]
       .filter((search) => search.vm !== vm)
@@ -181,7 +175,7 @@ export class WriterFinder {
     const processes = found.map((each) =>
       isOwn(each) || mayBeArriving(each) ? { ...each, vm } : each,
     );
-    return yield* local.writersOf(volumes, processes, starting);
+    return yield* local.writersOf(volumes, processes, starting, deadlineUs);
   }
 
   #forgetEndedStarts(): void {
@@ -201,10 +195,6 @@ export class WriterFinder {
     }
     return volumes;
   }
-}
-
-function isUncertain({ writers }: HostAnswer): boolean {
-  return writers.some((writer) => writer.isUncertain);
 }
 
 const DECLARED_SHARED = { servers: [], isShared: true, isShareable: false };
