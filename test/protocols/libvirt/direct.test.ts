@@ -13,7 +13,7 @@ import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 type Input = Parameters<DirectDomainSource['step']>[0];
 const REPORT = { sentPages: 7, remainingBytes: 0, elapsedUs: 1, stopped: true };
-const answer = (tag: 'leaveRamOut' | 'perform' | 'round' | 'lastRound', more = {}): Input => {
+const answer = (tag: 'leaveRamOut' | 'perform' | 'catchUp' | 'lastRound', more = {}): Input => {
   return { type: 'answer', tag, outcome: succeeded({ ...REPORT, ...more }) };
 };
 
@@ -43,7 +43,7 @@ test('a copy round that began before the VM paused is followed by a final round'
   const { next } = performing();
   assert.deepEqual(next({ type: 'timer', tag: 'catchUp' }), ['round', 'execute']);
   assert.deepEqual(next({ type: 'paused' }), []);
-  assert.deepEqual(next(answer('round')), ['lastRound']);
+  assert.deepEqual(next(answer('catchUp')), ['lastRound']);
 });
 
 test('the switchover fails if video memory does not converge under any allowed limit', () => {

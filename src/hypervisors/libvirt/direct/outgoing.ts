@@ -197,7 +197,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       case 'perform':
         return this.#openedDeviceStateMigration.stopAndCopy(answer('perform'));
       case 'round':
-        return this.round(answer('round'));
+        return this.round(answer(effect.tag));
       case 'notPausedYet':
         return this.pages.noteNotPausedYet();
       case 'lastRound':

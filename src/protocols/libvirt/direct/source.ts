@@ -15,19 +15,15 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../vmm/settings.ts';
+import {
+  isPauseWaitInput,
+  PauseWait,
+  type PauseWaitEffect,
+  type PauseWaitTag,
+} from '../../vmm/source/await-pause.ts';
 import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
-import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
-import {
-  AWAIT_FIRST_CATCH_UP,
-  AWAIT_NEXT_CATCH_UP,
-  CANCEL_CATCH_UP,
-  type DowntimeLimits,
-  type NotPausedYetEffect,
-  QUERY_UNSHARED_PROGRESS,
-  UnsharedRamConvergence,
-  type UnsharedRamTag,
-} from '../../vmm/source/unshared-ram.ts';
+import type { DowntimeLimits } from '../../vmm/source/unshared-ram.ts';
 
 /** Set as late as possible, because `virsh managedsave` would leave the RAM out too. */
 const IGNORE_SHARED_RAM_COMMAND = setCapabilitiesCommand({ 'x-ignore-shared': true });
@@ -36,8 +32,7 @@ type Phase =
   | 'copying'
   | 'leavingRamOut'
   | 'pausing'
-  | 'catchingUp'
-  /** The VM is paused, and the round that began while it ran has not ended yet. */
+  /** The VM is paused, and a round that began while it ran may not have ended yet. */
   | 'endingRound'
   | 'lastRound'
   | 'sendingDevices'
@@ -50,8 +45,7 @@ const TERMINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   copying: ['leavingRamOut', 'closed'],
   leavingRamOut: ['pausing', ...TERMINAL_PHASES],
-  pausing: ['catchingUp', 'lastRound', ...TERMINAL_PHASES],
-  catchingUp: ['pausing', 'endingRound', ...TERMINAL_PHASES],
+  pausing: ['endingRound', ...TERMINAL_PHASES],
   endingRound: ['lastRound', ...TERMINAL_PHASES],
   lastRound: ['sendingDevices', ...TERMINAL_PHASES],
   sendingDevices: ['checkingNesting', 'copied', ...TERMINAL_PHASES],
@@ -62,13 +56,8 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 /** The effects that are answered under their own name. */
-type SelfTaggedEffectType = 'perform' | 'round' | 'lastRound';
-export type DirectRequestTag =
-  | ThrottleTag
-  | SelfTaggedEffectType
-  | 'leaveRamOut'
-  | UnsharedRamTag
-  | 'nesting';
+type SelfTaggedEffectType = 'perform' | 'lastRound';
+export type DirectRequestTag = PauseWaitTag | SelfTaggedEffectType | 'leaveRamOut' | 'nesting';
 
 export type DirectInput =
   | { readonly type: 'stopAndCopy' | 'paused' | 'close' }
@@ -76,8 +65,7 @@ export type DirectInput =
   | { readonly type: 'pagesFailed'; readonly error: DwcpError };
 
 export type DirectEffect =
-  | ThrottleEffect
-  | NotPausedYetEffect
+  | PauseWaitEffect
   | SourceEffect<never>
   | { readonly type: SelfTaggedEffectType | 'releaseDevices' };
 
@@ -87,13 +75,15 @@ export class DirectDomainSource {
   readonly #vm: string;
   readonly #mayRunNestedGuests: boolean;
   readonly #phases: PhaseMachine<Phase>;
-  readonly #unsharedRam: UnsharedRamConvergence;
-  readonly #throttle = new VcpuThrottle();
+  readonly #pauseWait: PauseWait<Effects[number]>;
   #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
 
   /** `mayRunNestedGuests`: the guest may start a nested guest during the migration. */
   constructor(vm: string, mayRunNestedGuests: boolean, limits: DowntimeLimits) {
-    this.#unsharedRam = new UnsharedRamConvergence(limits);
+    this.#pauseWait = new PauseWait(limits, {
+      onQuiet: () => this.#enter('lastRound', { type: 'lastRound' }),
+      onFailure: (error) => this.#fail(error),
+    });
     this.#vm = vm;
     this.#mayRunNestedGuests = mayRunNestedGuests;
     this.#phases = new PhaseMachine(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
@@ -103,53 +93,45 @@ export class DirectDomainSource {
     if (this.#phases.is('closed') || (this.#phases.is('failed') && input.type !== 'close')) {
       return [];
     }
+    if (isPauseWaitInput(input)) return this.#pauseWait.step(input);
     switch (input.type) {
       case 'throttle':
-        return this.#throttle.set(input.percent);
+        return this.#pauseWait.throttle.set(input.percent);
       case 'stopAndCopy':
         return this.#enter(
           'leavingRamOut',
           execute('leaveRamOut', IGNORE_SHARED_RAM_COMMAND.command, IGNORE_SHARED_RAM_COMMAND.args),
         );
       case 'paused':
-        // The throttle stays until now, or the VM would dirty more than the last round may carry.
-        return [CANCEL_CATCH_UP, ...this.#throttle.lift(), ...this.#onPaused()];
+        return this.#onPaused();
       case 'answer':
         return this.#onReply(input.tag, input.outcome);
-      case 'timer':
-        if (input.tag === 'renewal') return this.#throttle.renew();
-        return this.#enter('catchingUp', { type: 'round' }, QUERY_UNSHARED_PROGRESS);
       case 'pagesFailed':
         if (this.#phases.is('copying', 'copied')) return [{ type: 'fail', error: input.error }];
         return this.#fail(input.error);
+      case 'timer':
       case 'event':
       case 'exited':
         return [];
       case 'close':
-        return this.#enter('closed', CANCEL_CATCH_UP, ...this.#throttle.lift());
+        return this.#enter('closed', this.#pauseWait.cancel(), ...this.#pauseWait.throttle.lift());
       default:
         return unreachable(input);
     }
   }
 
   #onPaused(): Effects {
-    if (this.#phases.is('catchingUp')) return this.#enter('endingRound');
-    if (this.#phases.is('pausing')) return this.#enter('lastRound', { type: 'lastRound' });
-    return this.step({ type: 'pagesFailed', error: endedBeforeLastPagesError() });
+    if (!this.#phases.is('pausing'))
+      return this.step({ type: 'pagesFailed', error: endedBeforeLastPagesError() });
+    this.#phases.enter('endingRound');
+    return this.#pauseWait.onPaused();
   }
 
   #onReply(tag: DirectRequestTag, outcome: Outcome<unknown>): Effects {
-    if (tag === 'throttle') return this.#throttle.onReply(outcome);
-    if (tag === 'renewal') return [];
-    if (tag === 'unsharedProgress' || tag === 'unsharedLimit')
-      return this.#onUnsharedRamReply(tag, outcome);
     if (!outcome.ok) return this.#fail(outcome.error);
     switch (tag) {
       case 'leaveRamOut':
-        return this.#enter('pausing', AWAIT_FIRST_CATCH_UP, { type: 'perform' });
-      case 'round':
-        if (this.#phases.is('catchingUp')) return this.#enter('pausing', AWAIT_NEXT_CATCH_UP);
-        return this.#enter('lastRound', { type: 'lastRound' });
+        return this.#enter('pausing', this.#pauseWait.begin(), { type: 'perform' });
       case 'lastRound':
         this.#lastRoundReport = outcome.value as RoundReport;
         return this.#enter('sendingDevices', { type: 'releaseDevices' });
@@ -168,12 +150,6 @@ export class DirectDomainSource {
     }
   }
 
-  #onUnsharedRamReply(tag: UnsharedRamTag, outcome: Outcome<unknown>): Effects {
-    if (!this.#phases.is('pausing', 'catchingUp')) return [];
-    const next = this.#unsharedRam.onReply(tag, outcome);
-    return next.ok ? next.value : this.#fail(next.error);
-  }
-
   #completeStopAndCopy(): Effects {
     return this.#enter('copied', requestSucceeded('stopAndCopy', this.#lastRoundReport));
   }
@@ -184,7 +160,7 @@ export class DirectDomainSource {
   }
 
   #fail(error: DwcpError): Effects {
-    return this.#enter('failed', CANCEL_CATCH_UP, requestFailed('stopAndCopy', error));
+    return this.#enter('failed', this.#pauseWait.cancel(), requestFailed('stopAndCopy', error));
   }
 }
 

@@ -16,6 +16,12 @@ import { type DwcpError, type Outcome, succeeded } from '../../../util/errors.ts
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../vmm/settings.ts';
+import {
+  isPauseWaitInput,
+  PauseWait,
+  type PauseWaitEffect,
+  type PauseWaitTag,
+} from '../../vmm/source/await-pause.ts';
 import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import {
   migrationStatus,
@@ -26,17 +32,7 @@ import {
   type SourceEffect,
   vmStillRunningError,
 } from '../../vmm/source/requests.ts';
-import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
-import {
-  AWAIT_FIRST_CATCH_UP,
-  AWAIT_NEXT_CATCH_UP,
-  CANCEL_CATCH_UP,
-  type DowntimeLimits,
-  type NotPausedYetEffect,
-  QUERY_UNSHARED_PROGRESS,
-  UnsharedRamConvergence,
-  type UnsharedRamTag,
-} from '../../vmm/source/unshared-ram.ts';
+import type { DowntimeLimits } from '../../vmm/source/unshared-ram.ts';
 import {
   isLiveRunState,
   isPausedByMigration,
@@ -68,8 +64,7 @@ type Phase =
   | 'leavingRamOut'
   /** QEMU's migration has been started, and has not reached `pre-switchover` yet. */
   | 'pausing'
-  | 'catchingUp'
-  /** The VM is paused, and the round that began while it ran has not ended yet. */
+  /** The VM is paused, and a round that began while it ran may not have ended yet. */
   | 'endingRound'
   | 'checkingNesting'
   | 'lastRound'
@@ -87,8 +82,7 @@ const TRANSITIONS: Transitions<Phase> = {
   checking: ['recordingCause', 'leavingRamOut', ...FINAL_PHASES],
   recordingCause: ['leavingRamOut', ...FINAL_PHASES],
   leavingRamOut: ['pausing', ...FINAL_PHASES],
-  pausing: ['catchingUp', 'checkingNesting', 'lastRound', ...FINAL_PHASES],
-  catchingUp: ['pausing', 'endingRound', ...FINAL_PHASES],
+  pausing: ['endingRound', ...FINAL_PHASES],
   endingRound: ['checkingNesting', 'lastRound', ...FINAL_PHASES],
   checkingNesting: ['lastRound', ...FINAL_PHASES],
   lastRound: ['continuing', 'sendingDevices', ...FINAL_PHASES],
@@ -103,8 +97,7 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export type DirectTag =
   | Phase
-  | ThrottleTag
-  | UnsharedRamTag
+  | PauseWaitTag
   | 'migrate'
   | 'runState'
   | 'pauseCause'
@@ -118,9 +111,7 @@ export type DirectInput =
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
 export type DirectEffect =
-  | ThrottleEffect
-  | NotPausedYetEffect
-  | { readonly type: 'round'; readonly tag: DirectTag }
+  | PauseWaitEffect
   /** Scans and sends the last pages. Answered with their `RoundReport`. */
   | { readonly type: 'lastRound'; readonly tag: DirectTag }
   /**
@@ -136,7 +127,7 @@ const SET_HANG_POLL_TIMER = {
   tag: 'watch',
   afterMs: HANG_POLL_INTERVAL_MS,
 } as const;
-const CANCEL_TIMERS: Effects = [{ type: 'cancelTimer', tag: 'watch' }, CANCEL_CATCH_UP];
+const CANCEL_HANG_POLL = { type: 'cancelTimer', tag: 'watch' } as const;
 
 export interface DirectOptions {
   readonly limits: DowntimeLimits;
@@ -152,8 +143,7 @@ export class DirectSource {
   readonly #vm: string;
   readonly #options: DirectOptions;
   readonly #phases: PhaseMachine<Phase>;
-  readonly #unsharedRam: UnsharedRamConvergence;
-  readonly #throttle = new VcpuThrottle();
+  readonly #pauseWait: PauseWait<Effects[number]>;
   #isPausedByOperator: boolean;
   #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
   /**
@@ -171,7 +161,10 @@ export class DirectSource {
   constructor(vm: string, isPausedByOperator: boolean, options: DirectOptions) {
     this.#vm = vm;
     this.#options = options;
-    this.#unsharedRam = new UnsharedRamConvergence(options.limits);
+    this.#pauseWait = new PauseWait(options.limits, {
+      onQuiet: () => this.#onQuiet(),
+      onFailure: (error) => this.#fail(error),
+    });
     this.#isPausedByOperator = isPausedByOperator;
     this.#phases = new PhaseMachine(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
@@ -179,9 +172,10 @@ export class DirectSource {
   step(input: DirectInput | ProcessInput<DirectTag>): Effects {
     // After an abort no answer may lead to a further command, which could pause the VM again.
     if (this.#phases.is('closed')) return [];
+    if (isPauseWaitInput(input)) return this.#pauseWait.step(input);
     switch (input.type) {
       case 'throttle':
-        return this.#throttle.set(input.percent);
+        return this.#pauseWait.throttle.set(input.percent);
       case 'stopAndCopy':
         return [
           ...this.#sendCommand('checking', 'query-status'),
@@ -195,8 +189,6 @@ export class DirectSource {
       case 'answer':
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
-        if (input.tag === 'renewal') return this.#throttle.renew();
-        if (input.tag === 'catchUp') return this.#catchUp();
         // Poll QEMU while waiting for it to pause the VM. A hung QEMU sends no event, so only a
         // command that times out reveals the hang.
         return [SET_HANG_POLL_TIMER, execute('watch', 'query-status')];
@@ -208,7 +200,7 @@ export class DirectSource {
         return [];
       case 'close':
         this.#phases.enter('closed');
-        return [...CANCEL_TIMERS, ...this.#throttle.lift()];
+        return [CANCEL_HANG_POLL, this.#pauseWait.cancel(), ...this.#pauseWait.throttle.lift()];
       default:
         return unreachable(input);
     }
@@ -216,15 +208,6 @@ export class DirectSource {
 
   #onReply(tag: DirectTag, outcome: Outcome<unknown>): Effects {
     switch (tag) {
-      case 'throttle':
-        return this.#throttle.onReply(outcome);
-      case 'renewal':
-        return [];
-      case 'unsharedLimit':
-      case 'unsharedProgress':
-        return this.#onUnsharedRamReply(tag, outcome);
-      case 'catchUp':
-        return this.#onCaughtUp(outcome);
       case 'runState':
         return outcome.ok ? this.#onRunStateChanged(runStateOf(outcome.value)) : [];
       case 'migrate':
@@ -240,7 +223,7 @@ export class DirectSource {
         this.#concurrentCheckOutcome = outcome;
         return this.#awaitsConcurrentCheck ? this.#continueIfCheckPassed() : [];
       default:
-        if (!this.#phases.is(tag)) return [];
+        if (tag !== this.#phases.current) return [];
         return outcome.ok ? this.#advance(outcome.value) : this.#fail(outcome.error);
     }
   }
@@ -264,7 +247,7 @@ export class DirectSource {
       case 'leavingRamOut':
         this.#phases.enter('pausing');
         return [
-          AWAIT_FIRST_CATCH_UP,
+          this.#pauseWait.begin(),
           execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` }),
         ];
       case 'checkingNesting': {
@@ -289,25 +272,6 @@ export class DirectSource {
     }
   }
 
-  #catchUp(): Effects {
-    this.#phases.enter('catchingUp');
-    return [{ type: 'round', tag: 'catchUp' }, QUERY_UNSHARED_PROGRESS];
-  }
-
-  #onCaughtUp(outcome: Outcome<unknown>): Effects {
-    if (this.#phases.is('failed')) return [];
-    if (!outcome.ok) return this.#fail(outcome.error);
-    if (this.#phases.is('endingRound')) return this.#onPaused();
-    this.#phases.enter('pausing');
-    return [AWAIT_NEXT_CATCH_UP];
-  }
-
-  #onUnsharedRamReply(tag: UnsharedRamTag, outcome: Outcome<unknown>): Effects {
-    if (!this.#phases.is('pausing', 'catchingUp')) return [];
-    const next = this.#unsharedRam.onReply(tag, outcome);
-    return next.ok ? next.value : this.#fail(next.error);
-  }
-
   #onRunStateChanged(runState: string): Effects {
     if (isPausedByMigration(runState) || this.#phases.is('failed')) return [];
     this.#isPausedByOperator = !isLiveRunState(runState);
@@ -315,11 +279,7 @@ export class DirectSource {
     return [{ type: 'recordPauseCause', tag: 'pauseCause', cause }];
   }
 
-  #onPaused(): Effects {
-    if (this.#phases.is('catchingUp')) {
-      this.#phases.enter('endingRound');
-      return [];
-    }
+  #onQuiet(): Effects {
     return this.#options.mayRunNestedGuest
       ? this.#sendCommand('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
       : this.#beginLastRound();
@@ -374,9 +334,9 @@ export class DirectSource {
       return [execute('runState', 'query-status')];
     if (event.name === 'RESUME') return this.#onResumed();
     const status = migrationStatus(event);
-    if (status === 'pre-switchover' && this.#phases.is('pausing', 'catchingUp')) {
-      // The throttle stays until now, or the VM would dirty more than the last round may carry.
-      return [...CANCEL_TIMERS, ...this.#throttle.lift(), ...this.#onPaused()];
+    if (status === 'pre-switchover' && this.#phases.is('pausing')) {
+      this.#phases.enter('endingRound');
+      return [CANCEL_HANG_POLL, ...this.#pauseWait.onPaused()];
     }
     if (status !== 'failed' && status !== 'cancelled') return [];
     this.#finalMigrationStatus = status;
@@ -395,7 +355,7 @@ export class DirectSource {
   }
 
   get #isPausing(): boolean {
-    return this.#phases.is('leavingRamOut', 'pausing', 'catchingUp');
+    return this.#phases.is('leavingRamOut', 'pausing');
   }
 
   #startConcurrentCheck(type: 'checkUnchanged' | 'checkRamLeftOut'): Effects[number] {
@@ -423,6 +383,6 @@ export class DirectSource {
       : 'stopAndCopy';
     this.#phases.enter('failed');
     this.#awaitsConcurrentCheck = false;
-    return [...CANCEL_TIMERS, requestFailed(request, error)];
+    return [CANCEL_HANG_POLL, this.#pauseWait.cancel(), requestFailed(request, error)];
   }
 }

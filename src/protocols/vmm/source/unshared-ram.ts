@@ -1,7 +1,7 @@
 /**
  * On the direct path QEMU still copies the memory that is not shared, above all video memory, and
  * pauses the VM only when the rest of it fits QEMU's own downtime limit. That can take long, or
- * never happen while the screen changes. Meanwhile dwcp's catch-up rounds keep the last round small.
+ * never happen while the screen changes.
  */
 import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
@@ -13,17 +13,13 @@ import { parseMigrationInfo } from '../status.ts';
 /** QEMU's `downtime-limit` at first. */
 export const DIRECT_DOWNTIME_LIMIT_MS = 20;
 
-export type UnsharedRamTag = 'catchUp' | 'unsharedProgress' | 'unsharedLimit';
+export type UnsharedRamTag = 'unsharedProgress' | 'unsharedLimit';
 type Effect = QemuProcessEffect<UnsharedRamTag>;
 
 /** QEMU had not paused the VM when the latest catch-up round began, so the downtime starts later. */
 export type NotPausedYetEffect = { readonly type: 'notPausedYet' };
 const NOT_PAUSED_YET: NotPausedYetEffect = { type: 'notPausedYet' };
 
-/** Most VMs have paused by then. */
-export const AWAIT_FIRST_CATCH_UP: Effect = { type: 'setTimer', tag: 'catchUp', afterMs: 200 };
-export const AWAIT_NEXT_CATCH_UP: Effect = { type: 'setTimer', tag: 'catchUp', afterMs: 50 };
-export const CANCEL_CATCH_UP: Effect = { type: 'cancelTimer', tag: 'catchUp' };
 export const QUERY_UNSHARED_PROGRESS: Effect = execute('unsharedProgress', 'query-migrate');
 
 export type DowntimeLimits = Pick<OutgoingOptions, 'maxDowntimeMs' | 'maxDowntimeCeilingMs'>;
