@@ -162,7 +162,9 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
 class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
-    return DefineClass(env, "DiskContents", {InstanceMethod<&ContentsWrap::Close>("close")});
+    return DefineClass(env, "DiskContents",
+                       {InstanceMethod<&ContentsWrap::IsStuck>("isStuck"),
+                        InstanceMethod<&ContentsWrap::Close>("close")});
   }
 
   explicit ContentsWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
@@ -188,6 +190,10 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   }
 
  private:
+  Napi::Value IsStuck(const Napi::CallbackInfo& info) {
+    return Napi::Boolean::New(info.Env(), reader_ != nullptr && reader_->IsStuck());
+  }
+
   void Close(const Napi::CallbackInfo&) { End(); }
 
   void End() {
@@ -201,13 +207,13 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   std::shared_ptr<disk::SharedReader> reader_;
 };
 
-// The JavaScript class DiskReader(region, socketPath, exportName, bitmap, contents), which
-// reads a running QEMU's disk over NBD. disk::Pass explains the arguments.
+// The JavaScript class DiskReader(region, socketPath, exportName, bitmap, contents, secret),
+// which reads a running QEMU's disk over NBD. disk::Pass explains the arguments.
 class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "DiskReader",
-                       {InstanceMethod<&DiskReaderWrap::HashAhead>("hashAhead"),
+                       {InstanceMethod<&DiskReaderWrap::ReadAhead>("readAhead"),
                         InstanceMethod<&DiskReaderWrap::CompareWith>("compareWith"),
                         InstanceMethod<&DiskReaderWrap::Next>("next"),
                         InstanceMethod<&DiskReaderWrap::Close>("close")});
@@ -217,9 +223,12 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
       : ObjectWrap(info), state_(std::make_shared<State>()) {
     const auto region = RegionWrap::From(info[0]).region();
     page_count_ = region->page_count();
-    state_->pass = {region, info[1].As<Napi::String>(), info[2].As<Napi::String>(),
+    state_->pass = {region,
+                    info[1].As<Napi::String>(),
+                    info[2].As<Napi::String>(),
                     info[3].As<Napi::String>(),
-                    info[4].IsNull() ? nullptr : ContentsWrap::From(info[4]).contents()};
+                    info[4].IsNull() ? nullptr : ContentsWrap::From(info[4]).contents(),
+                    info[5].IsNull() ? std::nullopt : std::optional(DiskSecretFrom(info[5]))};
   }
   ~DiskReaderWrap() override { Cancel(); }
 
@@ -232,34 +241,36 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     uint64_t seen_bytes = 0;
   };
 
-  // JavaScript method hashAhead(secret, bytesMax, done): answers with the number of bytes hashed.
-  void HashAhead(const Napi::CallbackInfo& info) {
-    const auto run = [state = state_, secret = DiskSecretFrom(info[0]), most = ToUint64(info[1])] {
-      state->seen_bytes = Reader(state.get())->HashAhead(secret, most);
-    };
-    RunOnOwnThread(kThreadName, info[2], run, [state = state_](Napi::Env env) {
-      return Napi::Number::New(env, static_cast<double>(state->seen_bytes));
-    });
+  // JavaScript method readAhead(bytesMax, done).
+  void ReadAhead(const Napi::CallbackInfo& info) {
+    Run(info[1], [most = ToUint64(info[0])](auto& reader) { return reader.ReadAhead(most); });
   }
 
+  // JavaScript method compareWith(survey, done).
   void CompareWith(const Napi::CallbackInfo& info) {
-    survey_ = PageHashesFrom(info[0], page_count_);
+    const auto run = [state = state_, survey = PageHashesFrom(info[0], page_count_)] {
+      Reader(state.get())->CompareWith(survey);
+    };
+    RunOnOwnThread(kThreadName, info[1], run);
   }
 
   // JavaScript method next(pages, bytesMax, done): examines about `bytesMax` more bytes of the
-  // disk, and adds the pages that must be sent to `pages`. Calls must not overlap.
+  // disk, and adds the pages that must be sent to `pages`.
   void Next(const Napi::CallbackInfo& info) {
     PageSet* pages = PagesFrom(info[0], page_count_);
-    const uint64_t bytes_max = ToUint64(info[1]);
-    const auto run = [state = state_, survey = survey_, pages, bytes_max] {
-      const auto reader = Reader(state.get());
-      reader->CompareWith(survey);
-      state->seen_bytes = reader->Next(pages, bytes_max);
-    };
-    const auto answer = [state = state_, held = Hold(info[0])](Napi::Env env) -> Napi::Value {
+    const uint64_t most = ToUint64(info[1]);
+    Run(
+        info[2], [pages, most](auto& reader) { return reader.Next(pages, most); }, Hold(info[0]));
+  }
+
+  // Answers `done` with the bytes that `read` examined, and keeps `held` alive until then. Calls
+  // must not overlap.
+  template <typename Read>
+  void Run(const Napi::Value& done, Read read, decltype(Hold(done)) held = nullptr) {
+    const auto run = [state = state_, read] { state->seen_bytes = read(*Reader(state.get())); };
+    RunOnOwnThread(kThreadName, done, run, [state = state_, held](Napi::Env env) {
       return Napi::Number::New(env, static_cast<double>(state->seen_bytes));
-    };
-    RunOnOwnThread(kThreadName, info[2], run, answer);
+    });
   }
 
   // Connects on the first read, off the event loop, because connecting blocks.
@@ -285,11 +296,9 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     state_->closed = true;
     if (state_->reader != nullptr) state_->reader->Cancel();
     state_->reader.reset();
-    survey_.reset();
   }
 
   std::shared_ptr<State> state_;
-  std::shared_ptr<disk::PageHashes> survey_;
   uint64_t page_count_ = 0;
 };
 

@@ -52,20 +52,21 @@ void DiskReader::Read(uint64_t first, uint64_t end, const Visit& visit) {
   }
 }
 
-uint64_t DiskReader::HashAhead(const DiskSecret& secret, uint64_t bytes_max) {
+uint64_t DiskReader::ReadAhead(uint64_t bytes_max) {
   const uint64_t page_count = pass_.region->page_count();
-  if (!own_hashes_) own_hashes_.emplace(page_count);
-  PageHasher hasher(secret.data());
+  std::optional<PageHasher> hasher;
+  if (pass_.secret) hasher.emplace(pass_.secret->data());
+  if (hasher && !own_hashes_) own_hashes_.emplace(page_count);
   uint64_t seen = 0;
-  while (seen * kPageBytes < bytes_max && hashed_end_ < page_count) {
-    const Stretch stretch = StretchFrom(hashed_end_);
+  while (seen * kPageBytes < bytes_max && read_ahead_end_ < page_count) {
+    const Stretch stretch = StretchFrom(read_ahead_end_);
     if (stretch.must_read) {
-      Read(hashed_end_, stretch.end, [&](uint64_t page, const uint8_t* bytes) {
-        if (bytes != nullptr) hasher.Hash(bytes, (*own_hashes_)[page].data());
+      Read(read_ahead_end_, stretch.end, [&](uint64_t page, const uint8_t* bytes) {
+        if (hasher && bytes != nullptr) hasher->Hash(bytes, (*own_hashes_)[page].data());
       });
-      seen += stretch.end - hashed_end_;
+      seen += stretch.end - read_ahead_end_;
     }
-    hashed_end_ = stretch.end;
+    read_ahead_end_ = stretch.end;
   }
   return seen * kPageBytes;
 }
@@ -124,7 +125,7 @@ bool DiskReader::IsNeeded(uint64_t page, const uint8_t* bytes) const {
 }
 
 bool DiskReader::WasHashedEqual(uint64_t page) const {
-  if (survey_ == nullptr || page >= hashed_end_) return false;
+  if (survey_ == nullptr || !own_hashes_ || page >= read_ahead_end_) return false;
   return std::memcmp((*own_hashes_)[page].data(), survey_->HashOf(page), kPageHashBytes) == 0;
 }
 

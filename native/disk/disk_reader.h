@@ -20,16 +20,17 @@ struct Pass {
   std::string export_name;
   std::string bitmap;                      // selects the dirty pages; if empty, all non-zero pages
   std::shared_ptr<DiskContents> contents;  // indexes each page that is read; may be null
+  std::optional<DiskSecret> secret;        // of the survey, if the pass is compared with one
 };
 
 class DiskReader {
  public:
-  // Throws std::system_error on failure. So do HashAhead and Next.
+  // Throws std::system_error on failure. So do ReadAhead and Next.
   explicit DiskReader(Pass pass);
-  // Hashes about `bytes_max` more bytes while the destination is still making its survey, and
-  // returns how many: fewer at the end of the disk. Next then reads only those that differed. It
-  // misses later writes, so a dirty bitmap must be recording them.
-  uint64_t HashAhead(const DiskSecret& secret, uint64_t bytes_max);
+  // Reads about `bytes_max` more bytes while the destination is still making its survey, and
+  // returns how many: fewer at the end of the disk. With a secret it hashes them, and Next reads
+  // only those that differed. That misses later writes, so a dirty bitmap must be recording them.
+  uint64_t ReadAhead(uint64_t bytes_max);
   // Selects the pages that differ from a survey instead. The pass frees the hashes behind it.
   void CompareWith(std::shared_ptr<PageHashes> survey) { survey_ = std::move(survey); }
   // Examines about `bytes_max` more bytes and adds the selected pages to `pages`. Returns the
@@ -59,8 +60,8 @@ class DiskReader {
   NbdClient client_;
   const std::shared_ptr<Region> buffer_;
   std::shared_ptr<PageHashes> survey_;
-  std::optional<PageTable<Hash>> own_hashes_;  // of the pages before `hashed_end_`
-  uint64_t hashed_end_ = 0, next_page_ = 0;
+  std::optional<PageTable<Hash>> own_hashes_;  // of the pages before `read_ahead_end_`
+  uint64_t read_ahead_end_ = 0, next_page_ = 0;
 };
 
 }  // namespace dwcp::disk

@@ -126,13 +126,18 @@ std::unique_ptr<StorageRead> SharedReader::Read(std::vector<ContentHash> names,
   job->on_done = std::move(on_done);
   std::lock_guard<std::mutex> lock(mutex_);
   while (!tasks_.empty() && tasks_.front().job->is_cancelled) tasks_.pop_front();
-  if (is_closed_ || IsStuck()) return nullptr;
+  if (is_closed_ || HasOverdueRead()) return nullptr;
   for (Run& run : job->runs) tasks_.push_back({job, &run});
   Dispatch();
   return std::make_unique<Handle>(shared_from_this(), job);
 }
 
-bool SharedReader::IsStuck() const {
+bool SharedReader::IsStuck() {
+  std::lock_guard<std::mutex> lock(mutex_);
+  return HasOverdueRead();
+}
+
+bool SharedReader::HasOverdueRead() const {
   const uint64_t now_us = NowUs();
   return std::any_of(reading_since_us_.begin(), reading_since_us_.end(),
                      [&](uint64_t us) { return us != 0 && now_us - us > timeout_us_; });

@@ -27,6 +27,8 @@ class SharedReader final : public StorageReader, public std::enable_shared_from_
   uint64_t timeout_us() const override { return timeout_us_; }
   std::unique_ptr<StorageRead> Read(std::vector<ContentHash> names,
                                     std::function<void()> on_done) override;
+  // Whether a read has been under way for longer than the timeout.
+  bool IsStuck();
   // Ends the threads, without waiting for them. They close the files.
   void Close();
 
@@ -44,7 +46,7 @@ class SharedReader final : public StorageReader, public std::enable_shared_from_
   size_t FileOf(const ContentHash& name) const;
   std::shared_ptr<Job> Plan(std::vector<ContentHash> names) const;
   // These two require `mutex_`.
-  bool IsStuck() const;
+  bool HasOverdueRead() const;
   void Dispatch();
   void Work(size_t thread);
 

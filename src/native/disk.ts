@@ -38,9 +38,10 @@ export interface DiskAddon {
     exportName: string,
     bitmap: string,
     contents: DiskContentIndex | null,
+    secret: Uint8Array | null,
   ) => {
-    hashAhead(secret: Uint8Array, bytesMax: number, done: NativeCallback<number>): void;
-    compareWith(survey: DiskSurvey): void;
+    readAhead(bytesMax: number, done: NativeCallback<number>): void;
+    compareWith(survey: DiskSurvey, done: NativeCallback<void>): void;
     next(pages: PageSet, bytesMax: number, done: NativeCallback<number>): void;
     close(): void;
   };
@@ -73,6 +74,8 @@ export interface DiskSurvey {
  * `BulkLink.shareDisk`.
  */
 export interface DiskContentIndex {
+  /** Whether a read of the destination's image has been under way for longer than its timeout. */
+  isStuck(): boolean;
   close(): void;
 }
 
@@ -184,6 +187,8 @@ export interface DiskPageSelection {
   readonly bitmap?: string;
   /** An index to which every page that is read is added, whether selected or not. */
   readonly contents?: DiskContentIndex;
+  /** The secret of the survey with which the pass will be compared. */
+  readonly secret?: Uint8Array;
 }
 
 export interface DiskReaderOptions extends DiskPageSelection {
@@ -198,12 +203,13 @@ export interface DiskReaderOptions extends DiskPageSelection {
 /** One pass over a disk. */
 export interface NativeDiskReader {
   /**
-   * Hashes more of the disk with the secret of a survey that is still to come, so that `next` reads
-   * only what differs. Resolves like `next`. A dirty bitmap must already record the guest's writes.
+   * Indexes more of the disk while its survey is still to come, and resolves like `next`. With a
+   * secret it hashes too, so that `next` reads only what differs. A dirty bitmap must then already
+   * record the guest's writes.
    */
-  hashAhead(secret: Uint8Array, bytesMax: number): Promise<number>;
+  readAhead(bytesMax: number): Promise<number>;
   /** Selects the pages whose hashes differ from the destination's, which are freed as they are used. */
-  compareWith(survey: DiskSurvey): void;
+  compareWith(survey: DiskSurvey): Promise<void>;
   /**
    * Reads the next selected pages into the region, and adds them to the set. Resolves with the
    * number of bytes scanned, which is below `bytesMax` at the end of the disk. One call at a time;
@@ -214,12 +220,11 @@ export interface NativeDiskReader {
 }
 
 export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
-  const { region, socketPath, exportName, bitmap = '', contents = null } = options;
-  const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, contents);
+  const { region, socketPath, exportName, bitmap = '', contents = null, secret = null } = options;
+  const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, contents, secret);
   return {
-    hashAhead: (secret, bytesMax) =>
-      callStorageAsync((done) => reader.hashAhead(secret, bytesMax, done)),
-    compareWith: (survey) => reader.compareWith(survey),
+    readAhead: (bytesMax) => callStorageAsync((done) => reader.readAhead(bytesMax, done)),
+    compareWith: (survey) => callStorageAsync((done) => reader.compareWith(survey, done)),
     next: (pages, bytesMax) => callStorageAsync((done) => reader.next(pages, bytesMax, done)),
     close: () => reader.close(),
   };

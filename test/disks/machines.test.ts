@@ -259,7 +259,6 @@ describe('the final check of a disk copy', () => {
         disk: copiedDisk(),
         offer,
         epoch: 2,
-        canSendPageReferences: () => false,
       });
       copy.step({ type: 'begin', task: 'checkAllSent' });
       const outcome = succeeded([{ 'node-name': 'disk0', 'dirty-bitmaps': [bitmap] }]);

@@ -22,7 +22,9 @@ export interface Batch {
   readonly wireBytes: number;
   readonly reads: number;
 }
-export type Trial = Record<'before' | 'stalled' | 'after' | 'hung', Batch>;
+export type Trial = Record<'before' | 'stalled' | 'after' | 'hung', Batch> & {
+  readonly wouldHangOnClose: Record<'afterStall' | 'inHang', boolean>;
+};
 
 const [directory = '', layout = '', use = ''] = process.argv.slice(2);
 /** The file that holds the data at the destination. */
@@ -115,10 +117,15 @@ async function sendMemory(): Promise<Trial> {
   rmSync(gate);
   const stalled = await stalling;
   const after = await send(512);
+  const afterStall = copy.writer.wouldHangOnClose();
   writeFileSync(gate, '');
   const hung = await send(64);
+  // The read began a moment after its pages' own time limit did.
+  if (use === 'copied' && layout !== 'raw')
+    await until(() => copy.writer.wouldHangOnClose(), 'the hang is noticed');
+  const inHang = copy.writer.wouldHangOnClose();
   assert.ok(readFileSync(`/proc/self/fd/${to.fd}`).equals(MEMORY), 'the memory arrives intact');
   sender.close();
   receiver.close();
-  return { before, stalled, after, hung };
+  return { before, stalled, after, hung, wouldHangOnClose: { afterStall, inHang } };
 }

@@ -33,6 +33,8 @@ for (const use of ['copied', 'shared']) {
       assert.ok(wireBytes < 64 * pages + 4096 * (pages - referencedPages));
       assert.ok(reads > 0 && reads <= pages / 4);
       assert.equal(trial.hung.referencedPages, 0);
+      const inHang = use === 'copied' && layout !== 'raw';
+      assert.deepEqual(trial.wouldHangOnClose, { afterStall: false, inHang });
     });
   }
 }

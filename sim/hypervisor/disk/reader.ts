@@ -66,11 +66,6 @@ export class SimDiskReader implements DiskReader {
     });
   }
 
-  awaitBlockHashes(done: Completion<void>): void {
-    this.#waiting = { isOver: () => this.#survey !== null, done };
-    this.#wake();
-  }
-
   read(exportName: string, wanted: BlockSelection, done: Completion<void>): void {
     const { pageCount } = this.#staging;
     const batch = new SimPageSet(pageCount);
@@ -89,8 +84,10 @@ export class SimDiskReader implements DiskReader {
         this.scannedBytes = end * PAGE_BYTES;
         readFrom(end);
       });
-    if (wanted.kind !== 'different' || this.#surveyReceiver === null) return readFrom(0);
-    this.#hashUntilSurveyed(exportName, (surveyed) => (surveyed.ok ? readFrom(0) : done(surveyed)));
+    if (wanted.kind === 'dirty' || this.#surveyReceiver === null) return readFrom(0);
+    this.#hashUntilSurveyed(exportName, (surveyed) =>
+      surveyed.ok && wanted.kind === 'different' ? readFrom(0) : done(surveyed),
+    );
   }
 
   awaitWritten(done: Completion<void>): void {
@@ -116,8 +113,10 @@ export class SimDiskReader implements DiskReader {
 
   #hashUntilSurveyed(exportName: string, done: Completion<void>): void {
     const hashes = this.#earlyHashes;
-    if (this.#survey !== null || hashes.length === this.#staging.pageCount)
-      return this.awaitBlockHashes(done);
+    if (this.#survey !== null || hashes.length === this.#staging.pageCount) {
+      this.#waiting = { isOver: () => this.#survey !== null, done };
+      return this.#wake();
+    }
     this.#guests.later(READ_US, () => {
       const served = this.#export(exportName);
       if (!served.ok) return done(served);
@@ -147,7 +146,6 @@ export class SimDiskReader implements DiskReader {
   }
 
   #isWanted({ node, bitmaps }: BlockExport, wanted: BlockSelection, block: number): boolean {
-    if (wanted.kind === 'index') return false;
     if (wanted.kind === 'dirty') return bitmaps.get(wanted.bitmap)?.blocks.has(block) === true;
     if (this.#survey === null) return !node.image.isZero(block);
     const destinationHash = this.#survey.subarray(

@@ -69,6 +69,11 @@ export class SimDiskWriter implements DiskWriter {
     this.#guests.answer(done, flush, isSlow ? SLOW_FLUSH_US : FLUSH_US);
   }
 
+  /** The simulated link never sends references, which are the only reads of the image. */
+  wouldHangOnClose(): boolean {
+    return false;
+  }
+
   close(done: Completion<void>): void {
     for (const transfer of this.#transfers.splice(0)) transfer.close();
     if (this.#digests !== null) return this.#guests.answer(done, () => succeeded(undefined));

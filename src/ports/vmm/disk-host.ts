@@ -77,10 +77,10 @@ export type BlockSelection =
   /** Sends the blocks that this dirty bitmap of QEMU's NBD export marks as written. */
   | { readonly kind: 'dirty'; readonly bitmap: string }
   /**
-   * Sends nothing, and only indexes the disk's contents, so that identical memory pages can be sent
-   * as references to disk blocks.
+   * Sends nothing. It waits for the destination's hashes, and indexes the disk meanwhile, so that
+   * identical memory pages can be sent as references to disk blocks.
    */
-  | { readonly kind: 'index' };
+  | { readonly kind: 'none' };
 
 /** Reads one disk at the source and sends its blocks. Only one request may run at a time. */
 export interface DiskReader extends Closable {
@@ -88,11 +88,6 @@ export interface DiskReader extends Closable {
   readonly sentPages: number;
   /** The bytes that the current read has scanned. 0 between reads. */
   readonly scannedBytes: number;
-  /**
-   * Completes when the hashes of the destination's existing blocks have all arrived. Call it only
-   * if the destination announced them with `isSurveyed`.
-   */
-  awaitBlockHashes(done: Completion<void>): void;
   /**
    * Reads the selected blocks and completes when the last is queued for sending. Fails if the
    * destination uses its own copy of a read-only medium, such as an ISO, and a block of that copy
@@ -135,6 +130,8 @@ export interface DiskWriter {
   sendBlockHashes(hasHashes: boolean, done: Completion<void>): void;
   /** Makes the received blocks durable. Does nothing if none arrived since the last flush. */
   flush(done: Completion<void>): void;
+  /** Whether `close` would have to wait for a read that the storage does not answer. */
+  wouldHangOnClose(): boolean;
   /**
    * Closes the image, after which dwcp cannot write to it. Succeeds only if every acknowledged
    * block is durable. Idempotent.

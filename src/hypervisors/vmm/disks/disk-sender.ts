@@ -36,12 +36,10 @@ export class DiskSender {
     this.disk = disk;
     this.offer = offer;
     this.reader = reader;
-    const canSendPageReferences = (): boolean => lane.link.codecPolicy().kind !== 'raw';
     this.#machine = new DiskCopy({
       disk,
       offer,
       epoch: lane.epoch,
-      canSendPageReferences,
     });
     const perform = (effect: CopyEffect): void => this.#perform(effect);
     this.#runner = new StateMachineRunner({
@@ -78,8 +76,6 @@ export class DiskSender {
     const answer: Completion<void> = (outcome) =>
       this.#runner.send({ type: 'answer', tag: 'copy', outcome });
     switch (effect.type) {
-      case 'awaitSurvey':
-        return this.reader.awaitBlockHashes(answer);
       case 'read':
         return this.reader.read(effect.exportName, effect.wanted, answer);
       case 'awaitWritten':

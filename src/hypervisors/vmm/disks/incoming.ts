@@ -48,7 +48,7 @@ import {
   type DiskSpaceContext,
   selectTooLargeImages,
 } from '../../../protocols/vmm/disks/space.ts';
-import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import {
   attempt,
   runSteps,
@@ -181,6 +181,11 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   loaded(done: Completion<void>): void {
+    const { disks, clock } = this.#dependencies;
+    const hung = disks.find(({ writer }) => writer.wouldHangOnClose());
+    // The VM is paused now, and would stay so until a time limit ends the wait.
+    if (hung !== undefined)
+      return void clock.setTimer(clock.nowUs(), () => done(failed(hungImageError(hung.target))));
     this.#mayImagesBeComplete = true;
     this.#pendingCallbacks.loaded.push(done);
     this.#runner.send({ type: 'load' });
@@ -396,4 +401,10 @@ function sendBlockHashesIfOffered(
 ): void {
   if (offer.isSurveyed) writer.sendBlockHashes(offer.holds !== 'departure', done);
   else done(succeeded(undefined));
+}
+
+function hungImageError({ file }: TargetImage): DwcpError {
+  return new DwcpError('ERR_DWCP_STORAGE', `the storage of ${file} does not answer a read`, {
+    hint: 'Check that storage on the destination, then migrate again.',
+  });
 }

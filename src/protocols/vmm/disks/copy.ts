@@ -29,7 +29,6 @@ export type CopyTask =
 
 type Phase =
   | 'idle'
-  | 'awaitingSurvey'
   | 'addingBitmap'
   | 'mergingHomeBitmap'
   | 'measuring'
@@ -44,8 +43,7 @@ type Phase =
   | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = {
-  idle: ['exporting', 'awaitingSurvey', 'addingBitmap', 'measuring', 'awaitingWritten', 'ended'],
-  awaitingSurvey: ['addingBitmap', 'ended'],
+  idle: ['exporting', 'addingBitmap', 'measuring', 'awaitingWritten', 'ended'],
   addingBitmap: ['mergingHomeBitmap', 'exporting', 'ended'],
   mergingHomeBitmap: ['measuring', 'ended'],
   measuring: ['rotatingBitmaps', 'checking', 'awaitingWritten', 'idle', 'ended'],
@@ -55,7 +53,7 @@ const TRANSITIONS: Transitions<Phase> = {
   deletingExport: ['awaitingDeletion', 'ended'],
   awaitingDeletion: [
     'awaitingDeletion',
-    'awaitingSurvey',
+    'addingBitmap',
     'removingBitmap',
     'awaitingWritten',
     'ended',
@@ -79,7 +77,7 @@ export type CopyInput =
  * input with the tag `copy`.
  */
 export type CopyEffect =
-  | { readonly type: 'awaitSurvey' | 'awaitWritten' }
+  | { readonly type: 'awaitWritten' }
   | { readonly type: 'read'; readonly exportName: string; readonly wanted: BlockSelection }
   | { readonly type: 'finish'; readonly outcome: Outcome<void> };
 
@@ -88,8 +86,6 @@ type Effects = readonly (CopyEffect | QemuProcessEffect<CopyTag>)[];
 export interface CopyOptions extends OutgoingDisk {
   /** The epoch under which the VM will run at the destination. */
   readonly epoch: number;
-  /** Whether the link can send a memory page as a reference to an equal disk block. */
-  readonly canSendPageReferences: () => boolean;
 }
 
 /**
@@ -132,14 +128,10 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     this.#task = task;
     if (task === 'awaitWritten') return this.#awaitDestinationWrites();
     if (task !== 'firstPass') return this.#queryDirtyBytes();
-    const { offer, canSendPageReferences } = this.#options;
-    // A read of the blocks that differ waits for the survey itself, and hashes the disk meanwhile.
-    if (!offer.isSurveyed || offer.holds !== 'departure') return this.#addBitmap();
-    // While the destination hashes its existing image, there is time to index this host's disk, so
-    // that memory pages can later be sent as references to equal disk blocks.
-    return canSendPageReferences()
-      ? this.#addNbdExport({ kind: 'index' })
-      : this.#awaitDestinationHashes();
+    const { isSurveyed, holds } = this.#options.offer;
+    // On the way back only dirty blocks are read, which would not wait for the survey.
+    if (isSurveyed && holds === 'departure') return this.#addNbdExport({ kind: 'none' });
+    return this.#addBitmap();
   }
 
   /** Continues after the request of the current phase has succeeded. */
@@ -147,8 +139,6 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     const { disk, offer } = this.#options;
     const id = exportName(disk.name);
     switch (this.#phases.current) {
-      case 'awaitingSurvey':
-        return this.#addBitmap();
       case 'addingBitmap':
         return offer.holds === 'departure'
           ? this.#markWritesSinceArrival()
@@ -179,11 +169,6 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       default:
         return this.#succeed();
     }
-  }
-
-  #awaitDestinationHashes(): Effects {
-    this.#phases.enter('awaitingSurvey');
-    return [{ type: 'awaitSurvey' }];
   }
 
   /**
@@ -273,7 +258,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
 
   #onExportEnded(): Effects {
     const wantedBlocks = this.#wantedBlocks;
-    if (wantedBlocks.kind === 'index') return this.#awaitDestinationHashes();
+    if (wantedBlocks.kind === 'none') return this.#addBitmap();
     if (wantedBlocks.kind === 'different') return this.#endPass();
     const bitmap = { node: this.#options.disk.nodeName, name: wantedBlocks.bitmap };
     return this.#sendCommand('removingBitmap', 'block-dirty-bitmap-remove', bitmap);

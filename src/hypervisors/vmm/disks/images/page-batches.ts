@@ -63,7 +63,7 @@ export class PageBatchSender {
   }
 
   /** Frees the memory of a batch that is not in flight. */
-  freeBatch(pages: NativePageSet): void {
+  #freeBatch(pages: NativePageSet): void {
     this.#batchesFreed = this.#batchesFreed
       .then(() => (this.#error === null ? dropPages(this.region, pages) : undefined))
       .catch((error: unknown) => {
@@ -96,7 +96,7 @@ export class PageBatchSender {
   #onSendEvent(event: SendEvent): void {
     if (event.type === 'failed') this.#error ??= event.error;
     const writtenBatch = this.#error === null ? this.#inFlightBatches.shift() : undefined;
-    if (writtenBatch !== undefined) this.freeBatch(writtenBatch);
+    if (writtenBatch !== undefined) this.#freeBatch(writtenBatch);
     this.#wakeWaiter();
   }
 

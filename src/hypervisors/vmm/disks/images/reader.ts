@@ -24,8 +24,8 @@ import { DiskSurveyReceiver } from './survey.ts';
 const READ_BATCH_SIZING = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
 /** The data that the index has room for. A compressed image holds more than the space it uses. */
 const CONTENT_INDEX_SIZING = { min: 2 ** 30, perUsedByte: 4 };
-/** The data that is hashed ahead of a survey. Its hashes take 256 MiB. */
-const HASHED_AHEAD_BYTES_MAX = 64 * 2 ** 30;
+/** The data that is read ahead of a survey. Its hashes take 256 MiB. */
+const READ_AHEAD_BYTES_MAX = 64 * 2 ** 30;
 
 export class NbdReader implements DiskReader {
   sentPages = 0;
@@ -65,10 +65,6 @@ export class NbdReader implements DiskReader {
     }
   }
 
-  awaitBlockHashes(done: Completion<void>): void {
-    completeFromPromise(async () => void (await this.#blockHashReceiver?.awaitComplete()), done);
-  }
-
   read(exportName: string, wantedBlocks: BlockSelection, done: Completion<void>): void {
     completeFromPromise(() => this.#read(exportName, wantedBlocks), done);
   }
@@ -105,41 +101,33 @@ export class NbdReader implements DiskReader {
     const { min, max, perUsedByte } = READ_BATCH_SIZING;
     const { usedBytes } = this.#outgoingDisk.disk;
     const batchBytes = Math.min(max, Math.max(min, Math.floor(usedBytes * perUsedByte)));
-    const pages =
-      wantedBlocks.kind === 'dirty'
+    const secret = this.#hashSecret;
+    const reader = openDiskReader({
+      region,
+      socketPath: this.#socketPath,
+      exportName,
+      ...(wantedBlocks.kind === 'dirty'
         ? { bitmap: wantedBlocks.bitmap }
-        : { contents: this.#contentIndex };
-    const reader = openDiskReader({ region, socketPath: this.#socketPath, exportName, ...pages });
+        : { contents: this.#contentIndex }),
+      ...(wantedBlocks.kind === 'different' ? { secret } : {}),
+    });
     this.#reader = reader;
     try {
-      if (wantedBlocks.kind === 'different' && this.#blockHashReceiver !== null)
-        await this.#hashUntilSurveyed(reader, this.#blockHashReceiver);
+      if (wantedBlocks.kind !== 'dirty' && this.#blockHashReceiver !== null) {
+        const hashes = await readUntilSurveyed(reader, this.#blockHashReceiver);
+        if (wantedBlocks.kind === 'none') return;
+        await reader.compareWith({ secret, ...hashes });
+      }
       for (let scannedBytes = batchBytes; scannedBytes >= batchBytes; ) {
         const batch = await this.#batchSender.begin();
         scannedBytes = await reader.next(batch, batchBytes);
         this.scannedBytes += scannedBytes;
-        if (wantedBlocks.kind === 'index') this.#batchSender.freeBatch(batch);
-        else this.#send(batch);
+        this.#send(batch);
       }
     } finally {
       this.scannedBytes = 0;
       reader.close();
     }
-  }
-
-  /** Both hosts read their disks at the same time, because the link is idle until they have. */
-  async #hashUntilSurveyed(reader: NativeDiskReader, receiver: DiskSurveyReceiver): Promise<void> {
-    const [secret, stepBytes] = [this.#hashSecret, READ_BATCH_SIZING.min];
-    let isWaiting = true;
-    const survey = receiver.awaitComplete().finally(() => {
-      isWaiting = false;
-    });
-    const hashAhead = async (): Promise<void> => {
-      for (let bytes = 0; isWaiting && bytes < HASHED_AHEAD_BYTES_MAX; bytes += stepBytes)
-        if ((await reader.hashAhead(secret, stepBytes)) < stepBytes) return;
-    };
-    const [hashes] = await Promise.all([survey, hashAhead()]);
-    reader.compareWith({ secret, ...hashes });
   }
 
   #send(batch: NativePageSet): void {
@@ -156,4 +144,22 @@ export class NbdReader implements DiskReader {
     this.sentPages += batch.size();
     this.#batchSender.send(batch);
   }
+}
+
+/** Both hosts read their disks at the same time, because the link is idle until they have. */
+async function readUntilSurveyed(
+  reader: NativeDiskReader,
+  receiver: DiskSurveyReceiver,
+): ReturnType<DiskSurveyReceiver['awaitComplete']> {
+  const stepBytes = READ_BATCH_SIZING.min;
+  let isWaiting = true;
+  const survey = receiver.awaitComplete().finally(() => {
+    isWaiting = false;
+  });
+  const readAhead = async (): Promise<void> => {
+    for (let bytes = 0; isWaiting && bytes < READ_AHEAD_BYTES_MAX; bytes += stepBytes)
+      if ((await reader.readAhead(stepBytes)) < stepBytes) return;
+  };
+  const [hashes] = await Promise.all([survey, readAhead()]);
+  return hashes;
 }

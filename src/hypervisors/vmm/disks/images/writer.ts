@@ -21,6 +21,7 @@ export class ImageWriter implements DiskWriter {
   readonly #hashSecret = randomBytes(DISK_SECRET_BYTES);
   readonly #openImage: OpenImage;
   readonly #pageCount: number;
+  readonly #isServedByQemu: boolean;
   #transferOptions: DiskTransferOptions | null = null;
   #receiver: PageReceiver | null = null;
   #contentIndex: DiskContentIndex | null = null;
@@ -33,6 +34,7 @@ export class ImageWriter implements DiskWriter {
     this.secret = this.#hashSecret.toString('hex');
     this.#openImage = opened;
     this.#pageCount = blockCountOf(disk);
+    this.#isServedByQemu = disk.format !== 'raw';
   }
 
   receive(lane: DiskTransferOptions, onFailure: (error: DwcpError) => void): void {
@@ -66,6 +68,10 @@ export class ImageWriter implements DiskWriter {
       this.#flushedPages = writtenPages;
       await this.#openImage.image.flush();
     }, done);
+  }
+
+  wouldHangOnClose(): boolean {
+    return this.#isServedByQemu && this.#contentIndex?.isStuck() === true;
   }
 
   close(done: Completion<void>): void {
