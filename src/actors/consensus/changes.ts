@@ -14,8 +14,8 @@ import type {
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostCommand, OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
+import { hostsNeededBy } from '../../protocols/ownership/vm-table.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';

@@ -1,7 +1,8 @@
 /** Hosts that are closed for maintenance, as documents in the replicated log. */
 import { z } from 'zod';
 import type { DrainOptions } from '../../ports/placement.ts';
-import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { OWNERSHIP_LIMITS } from '../../protocols/ownership/state.ts';
 import { withDefaults } from '../../protocols/placement/goal-defaults.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';

@@ -4,9 +4,11 @@
  * refused like an unknown command.
  */
 
+import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import { type DataFormat, FORMAT_2, FORMAT_3, FORMATS } from './formats.ts';
+import { hasLeaseGuard } from './collections/codec.ts';
+import { type DataFormat, FORMAT_2, FORMAT_3, FORMAT_5, FORMATS } from './formats.ts';
 import { directoryIdOf } from './start-nonce.ts';
 
 const CLUSTER_ID_PATTERN = /^[0-9a-f]{32}$/;
@@ -63,6 +65,32 @@ export class FormatUpgrade {
     while (this.nextFormat !== null && this.hostsBlockingUpgrade().length === 0) {
       this.#clusterId ??= identity;
       this.#format = this.nextFormat;
+    }
+  }
+
+  /** False for a command that the cluster's data format lacks. */
+  supportsCommand(command: OwnershipCommand): boolean {
+    const { format } = this;
+    switch (command.type) {
+      case 'upgrade':
+        return format.hasIdentity;
+      case 'ran':
+        return format.hasHistories;
+      case 'prepare':
+        return format.hasHistories || command.copiesDisks !== true;
+      case 'batch':
+        return hasLeaseGuard(command) ? format.hasLeases : format.hasCollections;
+      case 'ended':
+      case 'waits':
+        return format.hasWantedStates;
+      case 'leases':
+        return this.canUse(FORMAT_5);
+      case 'renew':
+        return format.hasHostLeases;
+      case 'claim':
+        return format.hasHostLeases || command.expiredRenewal === undefined;
+      default:
+        return true;
     }
   }
 
