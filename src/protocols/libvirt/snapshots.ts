@@ -46,7 +46,7 @@ export function checkSnapshotSurvivesCopy(
       'ERR_DWCP_LOCAL_DISK',
       `disk "${disk}" cannot be copied: its snapshot "${name}" would be lost`,
       {
-        hint: 'Put the disk on shared storage. Or, if you no longer need the snapshot, delete it with "virsh snapshot-delete".',
+        hint: 'Stop the VM and migrate it then, which keeps its snapshots. Or, if you no longer need the snapshot, delete it with "virsh snapshot-delete".',
       },
     );
   }

@@ -85,14 +85,20 @@ export class MigrationAdmission {
     const released = this.#options.offRecords.releasedProcessOf(guestName);
     if (released !== null)
       return releasedVmUnmanagedError(guestName, this.#options.id, released.pid);
-    const isArriving = this.#sessions.isReceiving(guestName);
-    const what = isArriving
-      ? `"${guestName}" is still arriving on this host`
-      : `no VM "${guestName}" on this host`;
-    const hint = isArriving
-      ? 'Try again once its migration has ended. See its progress with: dwcp migrations'
-      : 'See what runs here with: dwcp vm list';
-    return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint });
+    const { id, ownership, isDefined } = this.#options;
+    const error = (what: string, hint = 'See its state with: dwcp vm list --all'): DwcpError =>
+      new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint });
+    if (this.#sessions.isReceiving(guestName)) {
+      return error(
+        `"${guestName}" is still arriving on this host`,
+        'Try again once its migration has ended. See its progress with: dwcp migrations',
+      );
+    }
+    const owner = ownership.get(guestName)?.owner;
+    if (owner === id) return error(`"${guestName}" has no process on "${id}"`);
+    if (owner !== undefined) return error(`"${guestName}" is on "${owner}", not on "${id}"`);
+    if (isDefined(guestName)) return error(`"${guestName}" is stopped`);
+    return error(`the cluster has no VM "${guestName}"`, 'See its VMs with: dwcp vm list --all');
   }
 
   /** Why this host cannot receive the VM, or null if it can. */

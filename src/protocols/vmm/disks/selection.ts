@@ -145,7 +145,7 @@ export function whyCopyWouldBeLossy({ chain }: BlockNode): string | null {
   if (chain[0]?.hasDataFile === true) return 'it has an external data file';
   const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
   if (snapshots === '') return null;
-  return `its internal snapshots would be lost (${snapshots}); delvm deletes them`;
+  return `its internal snapshots would be lost (${snapshots}). They migrate with a stopped VM, so stop it first, or delete them (for a domain, with "virsh snapshot-delete")`;
 }
 
 function isEncrypted(image: NodeImage): boolean {
