@@ -13,19 +13,21 @@ import { toPromise } from '../../src/util/promised.ts';
 
 const ROUND_US = 1000;
 
-function openRounds(): PageRounds {
-  let nowUs = 0;
+function openRounds(clock = { nowUs: 0 }, write = (_pages: PageSet): void => {}): PageRounds {
   const memory = {
-    host: { createPageSet, randomBytes: Buffer.alloc, nowUs: () => nowUs },
-    region: { sizeBytes: 4096 },
+    host: { createPageSet, randomBytes: Buffer.alloc, nowUs: () => clock.nowUs },
+    region: { sizeBytes: 256 * 4096 },
     tracker: {
-      scan: (_pages: unknown, _state: unknown, done: Completion<unknown>) =>
-        done(succeeded({ elapsedUs: 0 })),
+      scan: (pages: PageSet, _state: unknown, done: Completion<unknown>) => {
+        write(pages);
+        done(succeeded({ elapsedUs: 0 }));
+      },
     },
   };
   const sendPages = (_options: unknown, onEvent: (event: object) => void) => ({
+    counters: () => ({ pendingPages: 0, zeroPages: 0 }),
     send: () => {
-      nowUs += ROUND_US;
+      clock.nowUs += ROUND_US;
       onEvent({ type: 'acked' });
     },
   });
@@ -111,5 +113,22 @@ test('the VM counts as running until the start of the last round before its paus
     await toPromise((done) => rounds.round(done));
     const report = await toPromise<RoundReport>((done) => rounds.sendLastRound(done));
     assert.equal(report.pauseDelayUs, delayUs);
+  }
+});
+
+test('the dirty rate includes the pause between rounds, whether or not a round meets a write', async () => {
+  const clock = { nowUs: 0 };
+  const writesBeforeScan = [0, 0, 128, 0, 126, 2];
+  let nextPage = 0;
+  const rounds = openRounds(clock, (pages) => {
+    const count = writesBeforeScan.shift() ?? 0;
+    if (count > 0) pages.addRange(nextPage, count);
+    nextPage += count;
+  });
+  await toPromise((done) => rounds.round(done));
+  while (writesBeforeScan.length > 0) {
+    clock.nowUs += 1_000_000 - ROUND_US;
+    await toPromise((done) => rounds.round(done));
+    assert.equal(rounds.progress().dirtyBytesPerSec, 128 * 4096);
   }
 });

@@ -35,10 +35,12 @@ export class DestinationStatusBuilder {
   status(result: DestinationResult | null, isLinked: boolean): SessionStatus {
     const { migrationId, from, to, begin } = this.#options;
     const { phase, reason, failure } = this.#machine;
-    const { round = 0, remainingBytes = 0 } = this.#lastRoundReport ?? {};
+    const totalBytes = initialParameters(begin)?.memoryBytes ?? 0;
+    // The source reports only whole rounds, so all is left until the first one has ended.
+    const { round = 0, remainingBytes = totalBytes } = this.#lastRoundReport ?? {};
     return {
       ...EMPTY_TRANSFER_PROGRESS,
-      remainingBytes,
+      remainingBytes: phase === 'preparing' || phase === 'receiving' ? remainingBytes : 0,
       migrationId,
       guest: vmNameAndEpoch(begin).guestName,
       from,
@@ -46,7 +48,7 @@ export class DestinationStatusBuilder {
       side: 'destination',
       phase: result === null ? PUBLIC_PHASE_OF_DESTINATION[phase] : finalPhase(result),
       round,
-      totalBytes: initialParameters(begin)?.memoryBytes ?? 0,
+      totalBytes,
       goodputBytesPerSec: 0,
       etaMs: null,
       reason,

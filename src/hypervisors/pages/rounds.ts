@@ -80,6 +80,8 @@ export class PageRounds implements SentPages {
   /** Null until the first sample. */
   #writeWatch: RegionWriteWatch | null = null;
   #dirtyBytesPerSec = 0;
+  /** When the latest round ended, and how many dirty pages it left. */
+  #roundEnd: { readonly atUs: number; readonly dirtyPages: number } | null = null;
   #firstRoundSlices: FirstRoundSlices | null = null;
   #pauseRequestedAtUs = 0;
   #latestRoundAtUs = 0;
@@ -312,7 +314,7 @@ export class PageRounds implements SentPages {
   }
 
   #end(round: Round): void {
-    const { sentPages, isLast, startedUs, firstRoundSlices, scanUs, done } = round;
+    const { sentPages, isLast, startedUs, scanUs, done } = round;
     const roundUs = this.#host.nowUs() - startedUs;
     const elapsedUs = Math.max(1, Math.round(roundUs - (scanUs ?? 0)));
     const report = { sentPages, remainingBytes: 0, elapsedUs, stopped: isLast };
@@ -325,11 +327,25 @@ export class PageRounds implements SentPages {
       if (!scanOutcome.ok) return this.#failRound(round, scanOutcome.error);
       if (this.#round !== round) return;
       this.#round = null;
-      const remainingBytes = this.#dirtyPages.size() * PAGE_BYTES;
-      const dirtyTrackingDurationUs = Math.max(1, firstRoundSlices?.meanTrackingAgeUs ?? roundUs);
-      this.#dirtyBytesPerSec = Math.round((remainingBytes / dirtyTrackingDurationUs) * 1e6);
+      const dirtyPages = this.#dirtyPages.size();
+      this.#measureDirtyRate(round, roundUs, dirtyPages);
+      const remainingBytes = dirtyPages * PAGE_BYTES;
       done(succeeded({ ...report, remainingBytes, scanUs: scanOutcome.value }));
     });
+  }
+
+  /**
+   * Counts the pause before the round too. A held migration's round is so short that it meets
+   * either one burst of the guest's writes or none.
+   */
+  #measureDirtyRate(round: Round, roundUs: number, dirtyPages: number): void {
+    const previous = this.#roundEnd;
+    const pauseUs = previous === null ? 0 : round.startedUs - previous.atUs;
+    const pausePages = previous === null ? 0 : Math.max(0, round.sentPages - previous.dirtyPages);
+    const trackedUs = Math.max(1, round.firstRoundSlices?.meanTrackingAgeUs ?? pauseUs + roundUs);
+    const dirtyBytes = (pausePages + dirtyPages) * PAGE_BYTES;
+    this.#dirtyBytesPerSec = Math.round((dirtyBytes / trackedUs) * 1e6);
+    this.#roundEnd = { atUs: this.#host.nowUs(), dirtyPages };
   }
 
   /**
