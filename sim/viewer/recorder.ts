@@ -1,7 +1,9 @@
 /** The recorder turns a run into rows: where each event happened, which event caused it, and what it changed. */
 import type { SimEvent } from '../world/event-queue.ts';
+import type { Fault } from '../world/fault-plan.ts';
 import type { Scenario } from '../world/scenario.ts';
 import type { SimHost, Witness, World } from '../world/world.ts';
+import { describeFault } from './fault-text.ts';
 import { formatPreview } from './preview.ts';
 
 /** One field of a host's state has a new value; null: the field is gone. */
@@ -18,6 +20,8 @@ export interface Row {
   /** Index of the row that scheduled this row; null when that row was not kept. */
   readonly cause: number | null;
   text: string;
+  /** The lanes that a fault hits, or that its end relieves. */
+  targets?: readonly number[];
   isLost: boolean;
   readonly changes: Change[];
 }
@@ -72,6 +76,10 @@ export class Recorder implements Witness {
       changes: [],
     };
     this.#current = { row, index: this.rows.push(row) - 1, lostBefore: world.network.lost };
+  }
+
+  faulted(fault: Fault, world: World): void {
+    if (this.#current !== null) Object.assign(this.#current.row, describeFault(fault, world));
   }
 
   lost(from: SimHost, to: SimHost, message: unknown): void {

@@ -60,6 +60,7 @@ export function timelineHtml(timeline: Timeline): string {
 <html lang="en">
 <meta charset="utf-8">
 <meta http-equiv="content-security-policy" content="${policy}">
+<meta name="viewport" content="width=device-width, initial-scale=1">
 <title>dwcp replay</title>
 <style>${read('viewer.css')}</style>
 ${read('body.html')}

@@ -45,16 +45,21 @@ export class Faults {
   }
 
   #begin(fault: Fault): void {
-    const undo = this.#healed ? null : this.#apply(this.#retargetToFocus(fault));
+    const world = this.#world;
+    const targeted = this.#healed ? fault : this.#retargetToFocus(fault);
+    world.witness?.faulted(targeted, world);
+    const undo = this.#healed ? null : this.#apply(targeted);
     if (undo === null) return;
     this.#count(fault.kind);
-    const world = this.#world;
     const end = (): void => {
       if (this.#active.delete(end)) undo();
     };
     this.#active.set(end, fault);
     const endUs = world.nowUs + Math.max(1, fault.forUs);
-    world.schedule(endUs, 'heal', fault.kind, null, end);
+    world.schedule(endUs, 'heal', fault.kind, null, () => {
+      world.witness?.faulted(targeted, world);
+      end();
+    });
     if (fault.long !== true) return;
     this.#count(`long ${fault.kind}`);
     this.long.untilUs = Math.max(this.long.untilUs, endUs);

@@ -13,7 +13,8 @@ import { until } from './until.ts';
 
 const FLAGS = [
   ...['--headless=new', '--no-sandbox', '--disable-gpu', '--no-first-run', '--hide-scrollbars'],
-  ...['--remote-debugging-pipe', '--window-size=1280,800'],
+  ...['--remote-debugging-pipe', '--window-size=1280,800', '--disable-quic', '--disable-sync'],
+  ...['--disable-background-networking', '--disable-component-update'],
 ];
 /** The first paint takes long on a busy machine. */
 const SEEN_WITHIN_MS = 60_000;
@@ -22,6 +23,9 @@ interface Answer {
   readonly id?: number;
   readonly error?: { readonly message: string };
   readonly result?: Record<string, unknown>;
+  /** Set in a notification, which answers no call. */
+  readonly method?: string;
+  readonly params?: { readonly entry?: { readonly source: string } };
 }
 
 export function hasBrowser(): boolean {
@@ -29,6 +33,8 @@ export function hasBrowser(): boolean {
 }
 
 export class Browser {
+  /** Uncaught exceptions and violations of the content security policy, in any tab. */
+  readonly errors: string[] = [];
   readonly #directory: string = mkdtempSync(join(tmpdir(), 'dwcp-chromium-'));
   readonly #process: ChildProcess;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
@@ -45,6 +51,11 @@ export class Browser {
       rest = messages.pop() ?? '';
       for (const message of messages) {
         const answer = JSON.parse(message) as Answer;
+        if (
+          answer.method === 'Runtime.exceptionThrown' ||
+          answer.params?.entry?.source === 'security'
+        )
+          this.errors.push(message);
         this.#waiting.get(answer.id ?? 0)?.(answer);
         this.#waiting.delete(answer.id ?? 0);
       }
@@ -61,6 +72,8 @@ export class Browser {
   async openTab(url: string): Promise<string> {
     const { targetId } = await this.#call('Target.createTarget', { url, background: true });
     const { sessionId } = await this.#call('Target.attachToTarget', { targetId, flatten: true });
+    for (const method of ['Runtime.enable', 'Log.enable'])
+      await this.#call(method, {}, `${sessionId}`);
     return `${sessionId}`;
   }
 
@@ -99,6 +112,49 @@ export class Browser {
     return text;
   }
 
+  /** The texts of the cells of the table with this `aria-label`. */
+  async rows(table: string): Promise<string[][]> {
+    const selector = JSON.stringify(`table[aria-label="${table}"] tbody tr`);
+    return (await this.evaluate(`[...document.querySelectorAll(${selector})]
+      .map((row) => [...row.cells].map((cell) => cell.innerText.trim()))`)) as string[][];
+  }
+
+  /** Waits for a row whose cells, joined by tabs, match. Returns its cells. */
+  rowWith(table: string, pattern: RegExp): Promise<string[]> {
+    const find = async () => (await this.rows(table)).find((row) => pattern.test(row.join('\t')));
+    return until(find, `${pattern} in the table "${table}"`, {
+      withinMs: SEEN_WITHIN_MS,
+      everyMs: 50,
+      seen: () => this.evaluate('document.body?.innerText'),
+    });
+  }
+
+  /** Waits for the button, in the table row that contains `rowText` if given, and confirms its question. */
+  async press(label: string, rowText = ''): Promise<void> {
+    const click = `window.confirm = () => true;
+      [...document.querySelectorAll('button')].some((button) =>
+        button.innerText === ${JSON.stringify(label)} &&
+        (button.closest('tr')?.innerText ?? '').includes(${JSON.stringify(rowText)}) &&
+        (button.click(), true))`;
+    await until(() => this.evaluate(click), `the button "${label}"`, {
+      withinMs: SEEN_WITHIN_MS,
+      everyMs: 50,
+      seen: () => this.evaluate('document.body?.innerText'),
+    });
+  }
+
+  async setOffline(offline: boolean): Promise<void> {
+    const conditions = { offline, latency: 0, downloadThroughput: -1, uploadThroughput: -1 };
+    await this.#call('Network.enable', {});
+    await this.#call('Network.emulateNetworkConditions', conditions);
+  }
+
+  async resize(width: number, height = 800): Promise<void> {
+    const metrics = { width, height, deviceScaleFactor: 1, mobile: false };
+    await this.#call('Emulation.setDeviceMetricsOverride', metrics);
+    await this.evaluate('new Promise((drawn) => requestAnimationFrame(() => setTimeout(drawn)))');
+  }
+
   async screenshot(): Promise<Buffer> {
     const { data } = await this.#call('Page.captureScreenshot', { format: 'png' });
     return Buffer.from(`${data}`, 'base64');
@@ -113,10 +169,10 @@ export class Browser {
     await rm(this.#directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 100 });
   }
 
-  #call(method: string, params: object): Promise<Record<string, unknown>> {
+  #call(method: string, params: object, tab = this.#session): Promise<Record<string, unknown>> {
     this.#calls += 1;
     const id = this.#calls;
-    const sessionId = method.startsWith('Target.') ? undefined : this.#session;
+    const sessionId = method.startsWith('Target.') ? undefined : tab;
     const message = { id, method, params, sessionId };
     return new Promise((resolve, reject) => {
       this.#waiting.set(id, ({ error, result = {} }) => {

@@ -10,8 +10,18 @@ export function element(tag, properties, ...children) {
 export const seconds = (us) => (us / 1e6).toFixed(6);
 
 export function detailOf(timeline, index, select) {
-  const { atUs, kind, actor, text, cause, lane, changes, isLost } = timeline.rows[index];
-  const lanes = new Set([lane, ...changes.map(([changed]) => changed)]);
+  const {
+    atUs,
+    kind,
+    actor,
+    text,
+    cause,
+    lane,
+    targets = [],
+    changes,
+    isLost,
+  } = timeline.rows[index];
+  const lanes = new Set([lane, ...targets, ...changes.map(([changed]) => changed)]);
   const back = { onclick: () => select(cause), disabled: cause === null };
   return [
     element('h2', {}, `${kind} ${actor}`),

@@ -27,16 +27,18 @@ export function search(list, isBefore) {
  */
 export function drawLanes(canvas, { rows, lanes }, shown, first) {
   const { pen, width, height } = cleared(canvas);
+  if (width <= GUTTER_PX) return;
   const lanePx = (width - GUTTER_PX) / lanes.length;
   const x = (lane) => GUTTER_PX + (lane + 0.5) * lanePx;
   const y = (place) => (place - first + 1.5) * ROW_PX;
   for (const lane of lanes.keys()) line(pen, INK.lane, x(lane), 0, x(lane), height);
   const end = Math.min(shown.length, first + height / ROW_PX + ROWS_AHEAD);
   for (let place = first; place < end; place += 1) {
-    const { atUs, lane, from, cause, kind, isLost, changes } = rows[shown[place]];
+    const { atUs, lane, from, cause, kind, isLost, targets = [], changes } = rows[shown[place]];
     const here = y(place);
     idle(pen, place === 0 ? 0 : atUs - rows[shown[place - 1]].atUs, here - ROW_PX / 2, width);
     if (kind === 'fault') line(pen, INK.bad, GUTTER_PX, here, width, here);
+    for (const target of targets) dot(pen, x(target), here, 3, INK.bad);
     if (from !== null) {
       const sent = search(shown, (index) => index < cause);
       // If the filter hides the sending row, start the arrow between its two visible neighbours.

@@ -24,7 +24,8 @@ function matcher() {
   const lane = lanes.indexOf(host);
   const wanted = text.toLowerCase();
   const isOfHost = (row) =>
-    row.lane === lane || row.from === lane || row.changes.some(([changed]) => changed === lane);
+    [row.lane, row.from, ...(row.targets ?? [])].includes(lane) ||
+    row.changes.some(([changed]) => changed === lane);
   return (row) =>
     (host === '' || isOfHost(row)) &&
     (kind === '' || row.kind === kind) &&
@@ -89,7 +90,7 @@ function describeRun() {
   const kinds = [...new Set(rows.map(({ kind }) => kind))].sort();
   filter.host.append(...lanes.map((name) => new Option(name)));
   filter.kind.append(...kinds.map((name) => new Option(name)));
-  scroller.style.setProperty('--lanes', `min(42cqw, ${GUTTER_PX + 70 * lanes.length}px)`);
+  scroller.style.setProperty('--lanes', `min(36cqw, ${GUTTER_PX + 70 * lanes.length}px)`);
 }
 
 filter.addEventListener('input', applyFilter);
