@@ -89,7 +89,7 @@ export async function runAgent(
       hosts: config.metrics.hosts,
       logger: dependencies.logger,
       access,
-      guestsOf: (host) => migrations.guestsOf(host),
+      migrations,
       actions: config.page.actions,
       tracesEndpoint: config.traces.endpoint,
       // Without its agent, a host looks dead and loses its VMs.

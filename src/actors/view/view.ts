@@ -32,6 +32,11 @@ import { LocalVmProblems } from './vm-problems.ts';
 const MIGRATIONS_KEPT_MAX = 256;
 const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
+/** A migration whose outcome is unknown is unfinished too: its VM waits, frozen. */
+export function isUnfinished({ phase }: Pick<MigrationStatus, 'phase'>): boolean {
+  return !FINAL_PHASES.has(phase);
+}
+
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
   readonly processByVm: Map<string, GuestReference> = new Map();

@@ -10,10 +10,16 @@ import { actorsByNode, actorsOf } from '../../actors/assembly/node-actors.ts';
 import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
 import { checkRules } from '../../actors/placement/spawn.ts';
 import { validate } from '../../actors/schemas.ts';
-import { toProblem } from '../../actors/view/view.ts';
+import { isUnfinished, toProblem } from '../../actors/view/view.ts';
 import { FORWARDED_MESSAGE_BYTES_MAX, type ForwardedRequest } from '../../actors/vms/requests.ts';
 import type { DwcpNode } from '../../api/node.ts';
-import type { GuestStatus, MigrationProgress, MigrationReceipt, Problem } from '../../api.ts';
+import type {
+  GuestStatus,
+  MigrationProgress,
+  MigrationReceipt,
+  MigrationStatus,
+  Problem,
+} from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
@@ -22,6 +28,8 @@ import type { Encodable } from './messages.ts';
 import { adminMethods, type Reply, type Request, type Response } from './methods.ts';
 import {
   migrateOptionsFromWire,
+  migrationFromWire,
+  migrationToWire,
   progressFromWire,
   progressToWire,
   receiptFromWire,
@@ -29,7 +37,12 @@ import {
 import { guestFromWire } from './status-wire.ts';
 
 /** These change nothing, so they are served under PBFT too. */
-const READ_METHODS = ['listGuests', 'listUnmanagedDomains', 'listMigrateOptions'] as const;
+const READ_METHODS = [
+  'listGuests',
+  'listMigrations',
+  'listUnmanagedDomains',
+  'listMigrateOptions',
+] as const;
 const UNARY_METHODS = [...READ_METHODS, 'checkMove', 'cancel', 'limitMigration'] as const;
 /**
  * What one agent may ask of another. An RPC that is not listed is never forwarded. `follow` asks for
@@ -47,6 +60,10 @@ const LOCAL_HANDLERS: {
   ) => Reply<M> | Promise<Reply<M>>;
 } = {
   listGuests: (node) => ({ guests: node.guests() }),
+  // Finished migrations are left out, since another host reads them in the cluster's history.
+  listMigrations: (node) => ({
+    migrations: node.migrations().filter(isUnfinished).map(migrationToWire),
+  }),
   listUnmanagedDomains: async (node) => ({ names: await node.domains.local('unmanagedRunning') }),
   listMigrateOptions: () => ({ names: Object.keys(MIGRATE_OPTIONS) }),
   checkMove: (node, request) => node.checkMove(request.guest, migrateOptionsFromWire(request)),
@@ -132,6 +149,12 @@ export class MigrationForwarder {
     return (await this.#forwardCall(host, 'listGuests', {}, this.#node.id)).guests.map(
       guestFromWire,
     );
+  }
+
+  /** The unfinished migrations of another host. */
+  async migrationsOf(host: string): Promise<readonly MigrationStatus[]> {
+    const { migrations } = await this.#forwardCall(host, 'listMigrations', {}, this.#node.id);
+    return migrations.map(migrationFromWire);
   }
 
   /** Whether agents take each other's requests. Under PBFT, none trusts another. */

@@ -2,9 +2,15 @@
  * The actions that an operator can trigger from the web UI. A response only means that the work has
  * started; the result appears later on the UI's pages.
  */
+import { filter, firstValueFrom } from 'rxjs';
 import { z } from 'zod';
 import type { DwcpNode } from '../../api/node.ts';
+import type { MigrationProgress } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
+import type { FollowedMigration } from '../admin/follow-cutover.ts';
+import type { MigrationForwarder } from '../admin/forwarding.ts';
+import { adminMethods } from '../admin/methods.ts';
+import { migrateRequestToWire } from '../admin/migration-wire.ts';
 
 export const WEB_UI_ACTIONS = ['move', 'cancel', 'evacuate'] as const;
 export type WebUiAction = (typeof WEB_UI_ACTIONS)[number];
@@ -51,21 +57,27 @@ export function parseAction(json: string): Action {
   }
 }
 
-/** Resolves with the plan, or with the id of the migration. */
+/**
+ * Resolves with the plan, or with the id of the migration. As with a command, a request about a
+ * migration goes to its source.
+ */
 export async function performAction(
   node: DwcpNode,
+  migrations: MigrationForwarder,
   action: Action,
   operator: string,
 ): Promise<object> {
   switch (action.type) {
-    case 'move':
-      return startMigration(node, action.vm, action.to, operator);
+    case 'move': {
+      const { requestSerialize, requestDeserialize } = adminMethods.migrate;
+      const request = requestSerialize(migrateRequestToWire(action.vm, { to: action.to }));
+      return untilUnderWay(migrations.migrate(requestDeserialize(request), operator));
+    }
     case 'cancel':
-      await node.cancel(action.id);
+      await migrations.cancel({ migrationId: action.id }, operator);
       return { id: action.id };
     case 'cutover':
-      await node.cutover(action.id);
-      return { id: action.id };
+      return untilUnderWay(await migrations.cutover(action.id, operator));
     case 'evacuate':
       return node.placement.propose({ type: 'evacuate', subject: action.host });
     case 'runPlan':
@@ -77,15 +89,10 @@ export async function performAction(
   }
 }
 
-/**
- * Starts a migration and waits for its first progress report. A migration that is refused at once
- * never appears in the web UI, so its error must be returned here.
- */
-function startMigration(node: DwcpNode, vm: string, to: string, operator: string): Promise<object> {
-  const { id, progress$, done } = node.migrate(vm, { to });
-  node.placement.attribute(id, operator);
-  return new Promise((resolve, reject) => {
-    progress$.subscribe(({ phase }) => phase !== 'failed' && resolve({ id }));
-    done.then(() => resolve({ id }), reject);
-  });
+/** A request that is refused at once leaves no trace in any view, so its error is returned here. */
+async function untilUnderWay({ progress$, done }: FollowedMigration): Promise<object> {
+  const isUnderWay = ({ phase, hold }: MigrationProgress): boolean =>
+    phase !== 'failed' && hold?.isCuttingOver !== false;
+  const progress = firstValueFrom(progress$.pipe(filter(isUnderWay))).catch(() => done);
+  return { id: (await Promise.race([progress, done])).migrationId };
 }

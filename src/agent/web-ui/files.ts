@@ -2,7 +2,7 @@
  * The static files of the web UI, including its three third-party libraries. They are read once and
  * kept gzipped in memory.
  */
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,7 +13,12 @@ export interface StaticFile {
   readonly gzipped: Buffer;
 }
 
-const MIME_TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css' } as const;
+const MIME_TYPES = {
+  html: 'text/html',
+  js: 'text/javascript',
+  css: 'text/css',
+  svg: 'image/svg+xml',
+} as const;
 /** The path is relative to dist/src/agent/web-ui, because the compiler does not copy static files. */
 const STATIC_DIRECTORY = fileURLToPath(
   new URL('../../../../src/agent/web-ui/static/', import.meta.url),
@@ -24,13 +29,8 @@ export function readStaticFiles(): ReadonlyMap<string, StaticFile> {
   const packageFile = (name: string, file: string): string =>
     join(dirname(createRequire(import.meta.url).resolve(name)), file);
   const files: Readonly<Record<string, string>> = {
-    '/page/index.html': join(STATIC_DIRECTORY, 'index.html'),
-    '/page/page.css': join(STATIC_DIRECTORY, 'page.css'),
     ...Object.fromEntries(
-      ['page', 'views', 'overview', 'hosts', 'steering', 'table', 'chart', 'format'].map((name) => [
-        `/page/${name}.js`,
-        join(STATIC_DIRECTORY, `${name}.js`),
-      ]),
+      readdirSync(STATIC_DIRECTORY).map((name) => [`/page/${name}`, join(STATIC_DIRECTORY, name)]),
     ),
     '/page/preact.js': packageFile('preact', 'preact.mjs'),
     '/page/htm.js': packageFile('htm', 'htm.mjs'),

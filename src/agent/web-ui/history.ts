@@ -1,16 +1,11 @@
 /**
  * This host's traffic over the last hour, sampled every five seconds. It is kept only in memory.
  */
+import { isUnfinished } from '../../actors/view/view.ts';
 import type { DwcpNode } from '../../api/node.ts';
 
 const SAMPLE_INTERVAL_MS = 5000;
 const SAMPLES_MAX = 720;
-const FINAL_PHASES: ReadonlySet<string> = new Set([
-  'completed',
-  'failed',
-  'cancelled',
-  'outcomeUnknown',
-]);
 
 /** Columns of equal length, in the layout that the chart library expects. */
 export interface TrafficHistoryColumns {
@@ -41,7 +36,7 @@ export class TrafficHistory {
     const seconds = Math.max(0.001, (this.#lastTotals.atMs - atMs) / 1000);
     // The totals drop when a peer is removed, so the rate is clamped at zero.
     const rate = (now: number, previous: number): number => Math.max(0, (now - previous) / seconds);
-    const migrations = this.#node.migrations().filter(({ phase }) => !FINAL_PHASES.has(phase));
+    const migrations = this.#node.migrations().filter(isUnfinished);
     const outgoing = migrations.filter(({ side }) => side === 'source');
     const dirtyBytesPerSec = outgoing.reduce(
       (sum, migration) => sum + migration.dirtyBytesPerSec,

@@ -13,6 +13,8 @@ const STALL_THRESHOLD_MS = 10_000;
  * throughput.
  */
 const NOT_CONVERGING_DIRTY_RATIO = 0.9;
+/** It then has to fall below this fraction, so that a swing of the throughput promises no end. */
+const CONVERGING_AGAIN_DIRTY_RATIO = 0.7;
 /**
  * These widen the estimated time left into a range, because rates change within a round and the
  * switchover takes time too.
@@ -29,6 +31,8 @@ export interface MigrationSummary {
    * 1.
    */
   readonly share: number;
+  /** Whether `share` is on its way to 1. A migration that cannot converge may stay at 97 % for ever. */
+  readonly isAdvancing: boolean;
   readonly endsInMs: { readonly low: number; readonly high: number } | null;
 }
 
@@ -37,6 +41,7 @@ export class MigrationSummarizer {
   #minRemainingBytes = Number.POSITIVE_INFINITY;
   #lastProgressMarker = -1;
   #lastProgressAtMs = 0;
+  #isOutrun = false;
 
   tell(migration: MigrationStatus, nowMs: number): MigrationSummary {
     const progressMarker = migration.ackedBytes + migration.zeroPages;
@@ -50,9 +55,16 @@ export class MigrationSummarizer {
       this.#minRemainingBytes = Math.min(this.#minRemainingBytes, migration.remainingBytes);
     const memoryBytes = Math.max(1, migration.totalBytes);
     const share = Math.round(1000 * Math.max(0, 1 - this.#minRemainingBytes / memoryBytes)) / 1000;
-    const endsInMs = estimateTimeLeft(migration);
+    const { phase, side, round, hold, dirtyBytesPerSec, goodputBytesPerSec } = migration;
+    const ratio = this.#isOutrun ? CONVERGING_AGAIN_DIRTY_RATIO : NOT_CONVERGING_DIRTY_RATIO;
+    this.#isOutrun = round > 0 && dirtyBytesPerSec >= ratio * goodputBytesPerSec;
+    // A held migration ends only when it is cut over.
+    const mayEnd = !this.#isOutrun && hold?.isCuttingOver !== false;
+    const endsInMs = mayEnd ? estimateTimeLeft(migration) : null;
     const sentence = this.#describeStatus(migration, endsInMs, nowMs);
-    return { sentence, share: migration.phase === 'completed' ? 1 : share, endsInMs };
+    const isCopying = side === 'source' && COPYING_PHASES.has(phase) && !hold?.isHolding;
+    const isAdvancing = isCopying && (phase === 'postcopy' || !this.#isOutrun);
+    return { sentence, share: phase === 'completed' ? 1 : share, isAdvancing, endsInMs };
   }
 
   #describeStatus(
@@ -80,7 +92,7 @@ export class MigrationSummarizer {
     if (stalledMs >= STALL_THRESHOLD_MS) {
       return `No progress for ${Math.round(stalledMs / 1000)} s: ${migration.reason}`;
     }
-    if (migration.round > 1 && dirtyRate >= NOT_CONVERGING_DIRTY_RATIO * goodput) {
+    if (migration.phase === 'precopy' && migration.round > 1 && this.#isOutrun) {
       return `Does not converge: the guest writes ${formatRate(dirtyRate)}, the link carries ${formatRate(goodput)}. ${capitalize(migration.reason)}`;
     }
     if (timeLeft === null) return capitalize(migration.reason);
@@ -90,7 +102,7 @@ export class MigrationSummarizer {
 
 /**
  * Estimates the time left. Null until the first round has measured the throughput and the dirty
- * rate, and when the migration does not converge.
+ * rate.
  */
 function estimateTimeLeft(migration: MigrationStatus): MigrationSummary['endsInMs'] {
   const {
@@ -99,12 +111,7 @@ function estimateTimeLeft(migration: MigrationStatus): MigrationSummary['endsInM
     goodputBytesPerSec: goodput,
     dirtyBytesPerSec: dirtyRate,
   } = migration;
-  if (
-    migration.phase !== 'precopy' ||
-    round < 1 ||
-    dirtyRate >= NOT_CONVERGING_DIRTY_RATIO * goodput
-  )
-    return null;
+  if (migration.phase !== 'precopy' || round < 1) return null;
   const ms = estimateTimeLeftMs(remainingBytes, goodput, dirtyRate)?.high ?? 0;
   return {
     low: TIME_LEFT_LOW_FACTOR * ms,

@@ -5,7 +5,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api/node.ts';
-import type { FetchHostGuests } from '../inventory.ts';
+import { MigrationForwarder } from '../admin/forwarding.ts';
 import { SESSION_TTL_MS, WebUiAccess } from './access.ts';
 import { parseAction, performAction, REQUIRED_PERMISSIONS, type WebUiAction } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
@@ -14,7 +14,8 @@ import { TrafficHistory } from './history.ts';
 import { isAllowedHostHeader } from './host-check.ts';
 import { answerError, answerFile, answerJson, answerRefusal, cookieOf, readBody } from './http.ts';
 import { FEED_CLIENTS_MAX, LiveFeed } from './live-feed.ts';
-import { VIEWS, WebUiViewBuilder } from './views.ts';
+import { OtherHosts } from './other-hosts.ts';
+import { VIEWS, type View, WebUiViewBuilder } from './views.ts';
 
 const SECURITY_HEADERS = {
   'content-security-policy': "default-src 'self'; frame-ancestors 'none'; base-uri 'none'",
@@ -32,8 +33,8 @@ export interface WebUiOptions {
   readonly access?: WebUiAccess;
   /** The allowed actions. Without any, the web UI is read-only. */
   readonly actions?: readonly WebUiAction[] | undefined;
-  /** Asks another host for its VMs. Without it, their state is unknown. */
-  readonly guestsOf?: FetchHostGuests;
+  /** The way to other hosts' agents, if the admin service has one already. */
+  readonly migrations?: MigrationForwarder;
   readonly logger?: Logger;
 }
 
@@ -64,6 +65,8 @@ export class WebUi {
    * an address.
    */
   readonly #cookieName: string;
+  readonly #migrations: MigrationForwarder;
+  readonly #otherHosts: OtherHosts;
   readonly #history: TrafficHistory;
   readonly #feed: LiveFeed;
   readonly #files = readStaticFiles();
@@ -71,7 +74,13 @@ export class WebUi {
   readonly #viewReaders: ReadonlyMap<string, ViewReader>;
 
   constructor(node: DwcpNode, options: WebUiOptions) {
-    const views = new WebUiViewBuilder(node, options.actions ?? [], options.guestsOf);
+    this.#migrations = options.migrations ?? new MigrationForwarder(node);
+    this.#otherHosts = new OtherHosts(node, this.#migrations);
+    const views = new WebUiViewBuilder(node, options.actions ?? [], this.#otherHosts);
+    const readView = (view: View) => async () => {
+      await this.#otherHosts.whenCurrent();
+      return views.list(view, performance.now());
+    };
     this.#node = node;
     this.#options = options;
     this.#access = options.access ?? new WebUiAccess();
@@ -79,8 +88,8 @@ export class WebUi {
     this.#history = new TrafficHistory(node);
     this.#feed = new LiveFeed(() => views.all(performance.now()));
     this.#viewReaders = new Map<string, ViewReader>([
-      ...VIEWS.map((view) => [view, () => views.list(view, performance.now())] as const),
-      ['overview', () => views.list('group', performance.now())],
+      ...VIEWS.map((view) => [view, readView(view)] as const),
+      ['overview', readView('group')],
       ['history', () => this.#history.columns()],
       ['why', (query) => node.placement.explain(query.get('vm') ?? '')],
       ['plans', () => node.placement.plans()],
@@ -114,7 +123,7 @@ export class WebUi {
     if (path === '/login')
       return { method: 'POST', isPublic: true, serve: (each) => this.#logIn(each) };
     if (path === '/actions') return { method: 'POST', serve: (each) => this.#serveAction(each) };
-    if (path === '/events') return { method: 'GET', serve: (each) => this.#serveLiveFeed(each) };
+    if (path === '/feed') return { method: 'GET', serve: (each) => this.#serveLiveFeed(each) };
     const read = this.#viewReaders.get(path.slice(1).replace(/\.json$/, ''));
     if (read && (path.endsWith('.json') || headers.accept?.startsWith('application/json'))) {
       const serve = async ({ response }: HttpExchange) =>
@@ -184,10 +193,12 @@ export class WebUi {
       { audit: 'page', operator, wish: action },
       'an operator used an action of the web UI',
     );
-    answerJson(response, 202, await performAction(this.#node, action, operator));
+    answerJson(response, 202, await performAction(this.#node, this.#migrations, action, operator));
   }
 
-  #serveLiveFeed({ request, response }: HttpExchange): void {
+  async #serveLiveFeed({ request, response }: HttpExchange): Promise<void> {
+    await this.#otherHosts.whenCurrent();
+    if (response.destroyed) return;
     if (!this.#feed.connect(response, request.headers['last-event-id'] as string | undefined)) {
       return answerRefusal(
         response,

@@ -1,16 +1,16 @@
 /** The data behind the web UI. Each view is a list of documents with stable names. */
 
+import { actorsByNode } from '../../actors/assembly/node-actors.ts';
+import { isUnfinished } from '../../actors/view/view.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
+import { formatAddress } from '../../util/input/address.ts';
 import { healthOf } from '../health.ts';
-import {
-  clusterVms,
-  collectHostReports,
-  type FetchHostGuests,
-  type HostReports,
-} from '../inventory.ts';
+import { clusterVms } from '../inventory.ts';
+import { isUnreachable } from '../vm-problems.ts';
 import type { WebUiAction } from './actions.ts';
 import { MigrationSummarizer, type MigrationSummary } from './migration-summarizer.ts';
+import type { OtherHosts } from './other-hosts.ts';
 
 export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];
@@ -18,33 +18,19 @@ export type View = (typeof VIEWS)[number];
 /** The JSON objects that the web UI displays, keyed by `view/name`. */
 export type Documents = ReadonlyMap<string, object>;
 
-const FINAL_PHASES: ReadonlySet<string> = new Set([
-  'completed',
-  'failed',
-  'cancelled',
-  'outcomeUnknown',
-]);
 /** How many of the most recently finished migrations are shown. */
 const ENDED_MIGRATIONS_MAX = 100;
-/** How often other hosts are asked for their VMs, while somebody looks. */
-const HOST_POLL_INTERVAL_MS = 1_000;
 
 export class WebUiViewBuilder {
   readonly #node: DwcpNode;
   readonly #actions: readonly WebUiAction[];
   #summarizers = new Map<string, MigrationSummarizer>();
-  readonly #guestsOf: FetchHostGuests;
-  #hostReports: HostReports = { guests: new Map(), defined: [] };
-  #nextHostPollAtMs = 0;
+  readonly #otherHosts: OtherHosts;
 
-  constructor(
-    node: DwcpNode,
-    actions: readonly WebUiAction[],
-    guestsOf: FetchHostGuests = () => Promise.reject(),
-  ) {
-    this.#guestsOf = guestsOf;
-    this.#actions = actions;
+  constructor(node: DwcpNode, actions: readonly WebUiAction[], otherHosts: OtherHosts) {
     this.#node = node;
+    this.#actions = actions;
+    this.#otherHosts = otherHosts;
   }
 
   all(nowMs: number): Documents {
@@ -59,7 +45,7 @@ export class WebUiViewBuilder {
     const entries = {
       moves: () => this.#migrationDocuments(nowMs),
       vms: () => this.#vmDocuments(),
-      inventory: () => this.#inventoryDocuments(nowMs),
+      inventory: () => this.#inventoryDocuments(),
       hosts: () => this.#hosts(),
       group: () => this.#groupDocuments(),
     };
@@ -68,8 +54,8 @@ export class WebUiViewBuilder {
 
   #migrationDocuments(nowMs: number): readonly (readonly [string, object])[] {
     const all = this.#node.migrations();
-    const running = all.filter(({ phase }) => !FINAL_PHASES.has(phase));
-    const ended = all.filter(({ phase }) => FINAL_PHASES.has(phase)).slice(-ENDED_MIGRATIONS_MAX);
+    const ended = all.filter((each) => !isUnfinished(each)).slice(-ENDED_MIGRATIONS_MAX);
+    const running = [...all.filter(isUnfinished), ...this.#remoteMigrations()];
     const summarizers = new Map<string, MigrationSummarizer>();
     const migrations = [...running, ...ended.reverse()].map((migration) => {
       const name = `${migration.migrationId}-${migration.side}`;
@@ -79,6 +65,16 @@ export class WebUiViewBuilder {
     });
     this.#summarizers = summarizers;
     return migrations;
+  }
+
+  /** Another host's answer is up to a second old, so the log decides whether its migration still runs. */
+  #remoteMigrations(): readonly MigrationStatus[] {
+    const ownerByVm = new Map(this.#node.owners().map((owner) => [owner.vm, owner]));
+    return this.#otherHosts
+      .latest()
+      .outgoing.filter(
+        ({ guest, to, isWaiting }) => isWaiting || ownerByVm.get(guest)?.movingTo === to,
+      );
   }
 
   #vmDocuments(): readonly (readonly [string, object])[] {
@@ -96,24 +92,29 @@ export class WebUiViewBuilder {
     return [...owned, ...vmsMissingFromLog];
   }
 
-  #inventoryDocuments(nowMs: number): readonly (readonly [string, object])[] {
-    if (nowMs >= this.#nextHostPollAtMs) {
-      this.#nextHostPollAtMs = Number.POSITIVE_INFINITY;
-      void collectHostReports(this.#node, this.#guestsOf).then((reports) => {
-        this.#hostReports = reports;
-        this.#nextHostPollAtMs = nowMs + HOST_POLL_INTERVAL_MS;
-      });
-    }
-    return clusterVms(this.#node, this.#hostReports).map((vm) => [vm.name, vm]);
+  #inventoryDocuments(): readonly (readonly [string, object])[] {
+    return clusterVms(this.#node, this.#otherHosts.latest()).map((vm) => [vm.name, vm]);
   }
 
   #hosts(): readonly (readonly [string, object])[] {
-    const members = new Map(this.#node.groupMembers().map((member) => [member.host, member]));
+    const members = new Map(this.#membersWithAddresses().map((member) => [member.host, member]));
     const links = new Map(this.#node.peers().map((peer) => [peer.id, linkDocument(peer)]));
+    const ownerByVm = new Map(this.#node.owners().map(({ vm, owner }) => [vm, owner]));
     return [...new Set([...members.keys(), ...links.keys()])].map((host) => [
       host,
-      { host, ...memberFields(members.get(host)), link: links.get(host) ?? null },
+      { host, ...memberFields(members.get(host), ownerByVm), link: links.get(host) ?? null },
     ]);
+  }
+
+  /** The log has no addresses of the initial hosts, which know each other from their configuration. */
+  #membersWithAddresses(): readonly GroupMember[] {
+    const peers = actorsByNode.get(this.#node)?.peers;
+    const addresses = new Map(peers?.list().map((peer) => [peer.id, formatAddress(peer)]));
+    if (peers?.own) addresses.set(this.#node.id, formatAddress(peers.own));
+    return this.#node.groupMembers().map((member) => ({
+      ...member,
+      address: member.address ?? addresses.get(member.host) ?? null,
+    }));
   }
 
   #groupDocuments(): readonly (readonly [string, object])[] {
@@ -144,6 +145,7 @@ function migrationDocument(migration: MigrationStatus, summary: MigrationSummary
     to,
     side,
     phase,
+    isWaiting: migration.isWaiting,
     round,
     reason,
     ...summary,
@@ -165,7 +167,10 @@ function guestFields(guest: ReturnType<DwcpNode['guests']>[number] | undefined):
 }
 
 /** All fields are null for a peer that the log does not list. */
-function memberFields(member: GroupMember | undefined): object {
+function memberFields(
+  member: GroupMember | undefined,
+  ownerByVm: ReadonlyMap<string, string>,
+): object {
   const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
   // Leave out the age of the host's status record. It changes constantly, so every update sent to
   // the browser would have to include every host.
@@ -174,7 +179,9 @@ function memberFields(member: GroupMember | undefined): object {
     vote,
     health,
     address,
-    vms: vms?.length ?? null,
+    // A member also lists the VMs that it is receiving, which would count on two hosts.
+    vms: vms?.filter((vm) => ownerByVm.get(vm) === member?.host).length ?? null,
+    isUp: member === undefined ? null : !isUnreachable(member),
     record: recordWithoutAge,
     ...(member?.isDrained && { isDrained: true }),
     ...(member?.isWitness && { isWitness: true }),

@@ -1,5 +1,5 @@
 /**
- * Tests the web UI in a browser. A screenshot of each view is left in build/page for inspection.
+ * Tests the web UI in a browser, against a fake node whose figures the test sets. A screenshot of each view is left in build/page for inspection.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -107,8 +107,24 @@ test('a login link opens the web UI and its token is removed from the URL, and H
   assert.match(text, /Ends in \d+ to \d+ s\./);
   assert.match(text, /Does not converge/);
   assert.ok(text.includes(HOSTILE));
-  assert.equal(await browser.evaluate('location.hash + document.images.length'), '0');
+  assert.equal(
+    await browser.evaluate('location.hash + document.querySelectorAll("main img").length'),
+    '0',
+  );
   assert.equal(await browser.evaluate('document.title'), 'a Migrations');
+});
+
+test('a migration that cannot converge has no progress bar, although little memory is left', {
+  skip,
+}, async () => {
+  const stuck = { remainingBytes: 120 * MIB, dirtyBytesPerSec: running.goodputBytesPerSec };
+  node.migrationList = [
+    ...node.migrationList,
+    { ...running, ...stuck, migrationId: 'm5', guest: 'stuck' },
+  ];
+  await browser.rowWith('Running migrations', /^stuck.*Does not converge/);
+  const withBars = `[...document.querySelectorAll('tr:has(progress)')].map((row) => row.cells[0].innerText)`;
+  assert.deepEqual(await browser.evaluate(withBars), ['web-1']);
 });
 
 test('a new migration appears in the web UI without a reload', { skip }, async () => {
@@ -125,10 +141,10 @@ test("every view has its own URL and shows the agent's data", { skip }, async ()
   await openView('moves', 'web-1');
   assert.match(await openView('vms', 'vm9'), /migrating to b/);
   const hosts = await openView('hosts', 'no bulk stream');
-  assert.match(hosts, /^d\tdead, record stale\t.*20.0 GiB of 64.0 GiB.*rack=r7\na\talive/m);
+  assert.match(hosts, /^d\tunreachable\t.*rack=r7\na\tup\tvoter\t20.0 GiB free of 64.0 GiB/m);
   assert.match(hosts, /^c\tconnected/m);
-  assert.match(await openView('group', 'the certificate ends'), /a, b, c.*Convicted\tc: /s);
-  assert.match(await openView('plans', 'Plan to evacuate d'), /failed: full.*vm3 stays/s);
+  assert.match(await openView('group', 'the certificate ends'), /a, b, c.*Convicted\nc: /s);
+  assert.match(await openView('plans', 'vm3 stays'), /Plan to evacuate d.*failed full.*vm3 stays/s);
   await openView('flags', 'encoding-v3: on here');
   await openView('why?vm=vm1', 'Verdict');
   await openView('history', 'Concurrent migrations');
@@ -160,14 +176,14 @@ test('the first view is an overview, and every view shows a lost quorum', { skip
 
 test('a filter in the URL limits the rows shown', { skip }, async () => {
   await browser.go(`${address}/vms?filter=vm9`);
-  assert.match(await browser.textWith('vm9'), /8 more do not match/);
+  assert.match(await browser.textWith('vm9'), /The filter hides 8 of 9/);
 });
 
 test("a button sends its action to the agent, and the web UI shows the agent's error", {
   skip,
 }, async () => {
   await openView('moves', 'newcomer');
-  await browser.evaluate('window.confirm = () => true; document.querySelector("button").click()');
+  await browser.press('Cancel', 'newcomer');
   await browser.textWith('ERR_DWCP_MIGRATION_UNKNOWN: no migration m4');
 });
 
@@ -177,7 +193,7 @@ test('a long table shows its last rows on request', { skip }, async () => {
   await browser.go(`${address}/vms`);
   // Rows are sorted by name, so vm99 is the last.
   assert.doesNotMatch(await browser.textWith('Show all 250 rows'), /vm99/);
-  await browser.evaluate('document.querySelector("button").click()');
+  await browser.press('Show all 250 rows');
   await browser.textWith('vm99');
 });
 
@@ -189,7 +205,7 @@ test("eight tabs work within the browser's six-connection limit, and each is up 
     const tab = await browser.openTab(`${address}/vms`);
     tabs.push(tab);
     browser.use(tab);
-    await browser.textWith('Hosts and links');
+    await browser.textWith('Overview');
     assert.equal(await browser.evaluate('document.hidden'), true);
   }
   for (const [at, tab] of [...tabs, ...tabs].entries()) {

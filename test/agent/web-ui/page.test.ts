@@ -12,7 +12,7 @@ import { EventReader } from './event-reader.ts';
 
 const LISTEN = { host: '127.0.0.1', port: 0 };
 const ROUTES = [
-  ...['/', '/moves', '/vms', '/hosts', '/group', '/history', '/why', '/moves.json', '/events'],
+  ...['/', '/moves', '/vms', '/hosts', '/group', '/history', '/why', '/moves.json', '/feed'],
   ...['/login', '/actions', '/plans', '/flags'],
   ...readStaticFiles().keys(),
 ];
@@ -68,7 +68,7 @@ function listen(lastId?: string) {
   const reader = new EventReader();
   let status = 0;
   const headers = { cookie, ...(lastId === undefined ? {} : { 'last-event-id': lastId }) };
-  const asked = get({ ...LISTEN, port: server.port, path: '/events', headers }, (response) => {
+  const asked = get({ ...LISTEN, port: server.port, path: '/feed', headers }, (response) => {
     status = response.statusCode ?? 0;
     response.on('error', () => {});
     response.on('data', (text) => reader.receive(`${text}`));
@@ -106,7 +106,7 @@ test('a view is served as JSON for a .json path or a JSON Accept header, and oth
 });
 
 test('without a valid session, the HTML is served but data routes return 401', async () => {
-  for (const path of ['/events', '/moves.json', '/history.json', '/why.json?vm=vm1']) {
+  for (const path of ['/feed', '/moves.json', '/history.json', '/why.json?vm=vm1']) {
     const { status, body } = await ask(path, { cookie: 'dwcp-a=guessed' });
     assert.deepEqual([path, status], [path, 401]);
     assert.match(body, /dwcp ui/);
@@ -201,7 +201,7 @@ test('an event stream client beyond the limit of 32 gets 503 with the reason, un
     for (const [at, reader] of readers.entries()) if (reader.isRefused()) readers[at] = listen();
     return readers.every(({ types }) => types.length > 0);
   });
-  const refused = await ask('/events');
+  const refused = await ask('/feed');
   assert.deepEqual([refused.status, refused.body.includes('32')], [503, true]);
   for (const reader of readers) reader.close();
   let next = listen();
@@ -216,7 +216,7 @@ test('an event stream client beyond the limit of 32 gets 503 with the reason, un
 test('the compressed files of the web UI total less than 60 KB', () => {
   const files = readStaticFiles();
   const packed = [...files.values()].reduce((sum, file) => sum + file.gzipped.length, 0);
-  assert.ok(files.size === 14 && packed < 60_000, `${packed} bytes`);
+  assert.ok(packed < 60_000, `${packed} bytes`);
 });
 
 test('an action requires the same origin, a session, a valid body and an entry in page.actions', async () => {

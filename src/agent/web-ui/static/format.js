@@ -1,4 +1,4 @@
-/** Formats sizes and rates for display. */
+/** Formats sizes, rates and times for display. */
 export function bytes(value) {
   if (value === null) return '-';
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
@@ -8,3 +8,9 @@ export function bytes(value) {
 }
 
 export const rate = (value) => `${bytes(value)}/s`;
+
+/** In the browser's time zone, and the same in every locale. */
+export function dateAndTime(epochMs) {
+  const offsetMs = new Date(epochMs).getTimezoneOffset() * 60_000;
+  return new Date(epochMs - offsetMs).toISOString().slice(0, 19).replace('T', ' ');
+}

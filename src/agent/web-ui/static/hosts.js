@@ -1,70 +1,96 @@
 /** Renders the table of the cluster's hosts and the table of this host's links. */
 import { bytes } from '/page/format.js';
-import { html, table } from '/page/table.js';
+import { badge, filterBox, html, table } from '/page/table.js';
 
-export function drawHosts(hosts, { node }) {
-  const links = hosts.flatMap(({ host, link }) => (link === null ? [] : { host, ...link }));
-  return html`${drawMembers(hosts.filter(({ vote }) => vote !== null))}
-    <h2>Links of ${node}</h2>
-    ${drawLinks(links)}`;
+const keyOf = ({ host }) => host;
+
+/** Hosts that are down come first, because a large cluster fills several screens. */
+export function members({ list }) {
+  const hosts = list('hosts').filter(({ vote }) => vote !== null);
+  return hosts.sort((a, b) => a.isUp - b.isUp || a.host.localeCompare(b.host));
 }
 
-/** Unhealthy hosts are listed first, because a large cluster fills several screens. */
-function drawMembers(members) {
-  const isHealthy = ({ health, record }) => health === 'alive' && !record?.isStale;
-  const health = (member) => {
-    const words = [
-      member.health,
-      member.isDrained && 'drained',
-      member.isWitness && 'witness',
-      member.isOlder && 'not upgraded',
-      member.record?.isStale && 'record stale',
-    ];
-    return html`<span class=${isHealthy(member) ? 'good' : 'bad'}>${words.filter(Boolean).join(', ')}</span>`;
-  };
-  const recorded = (fill) => (member) => (member.record === null ? '-' : fill(member.record));
-  const room = ({ roomBytes, memoryBytes }) => `${bytes(roomBytes)} of ${bytes(memoryBytes)}`;
-  const labels = (record) => Object.entries(record.labels).map((pair) => pair.join('='));
-  return table(
-    members.toSorted((a, b) => isHealthy(a) - isHealthy(b)),
+export function drawHosts(page) {
+  const filter = page.query.get('filter');
+  const links = page
+    .list('hosts')
+    .flatMap(({ host, link }) => (link === null ? [] : { host, ...link }));
+  const labels = ({ record }) => Object.entries(record?.labels ?? {}).map((pair) => pair.join('='));
+  const details = [
     [
-      ['Host', ({ host }) => html`<b>${host}</b>`],
-      ['Health', health],
-      ['Votes', ({ vote }) => vote],
-      ['Address', ({ address }) => address ?? '-'],
-      ['VMs#', ({ vms }) => vms],
-      ['Free memory#', recorded(room)],
-      ['Load#', recorded(({ load, processors }) => `${load.toFixed(1)} of ${processors}`)],
-      ['dwcp', recorded(({ versions }) => versions.dwcp ?? '-')],
-      ['Labels', recorded((record) => labels(record).join(', ') || '-')],
+      'Load',
+      ({ isUp, record }) =>
+        isUp && record ? `${record.load.toFixed(1)} of ${record.processors}` : null,
+      'number',
     ],
-    'No hosts.',
-  );
+    ['Address', ({ address }) => address],
+    ['dwcp', ({ record }) => record?.versions.dwcp],
+    ['Labels', (host) => labels(host).join(', ') || null],
+  ];
+  return html`<div class="bar"><h1>Hosts</h1>${filterBox(page)}</div>
+    ${hostTable(members(page), page.group, details, filter)}
+    <h2>Links of ${page.group.node}</h2>
+    ${linkTable(links, filter)}`;
 }
 
-function drawLinks(links) {
-  const health = ({ connected, problem }) => {
-    if (problem !== null) {
-      const { code, message, hint } = problem;
-      return html`<span class="bad">${code}</span>: ${message}${hint === null ? '' : `. ${hint}`}`;
-    }
-    return connected
-      ? html`<span class="good">connected</span>`
-      : html`<span class="bad">down</span>`;
+export function hostTable(hosts, { leader }, details = [], filter = null) {
+  const role = ({ host, vote, isWitness }) => {
+    if (isWitness && vote === 'yes') return host === leader ? 'witness, leader' : 'witness';
+    return host === leader ? 'leader' : { yes: 'voter', joining: 'joining', no: 'no vote' }[vote];
   };
-  const carrier = ({ transport, streams }) =>
-    transport ? `${transport}, ${streams} streams` : '-';
-  return table(
-    links,
-    [
-      ['Host', ({ host }) => html`<b>${host}</b>`],
+  return table('Hosts', hosts, {
+    columns: [
+      ['Host', keyOf, 'name'],
+      ['State', hostState],
+      ['Role', role],
+      ['Memory', memory, 'sentence'],
+      ['VMs', ({ vms }) => vms, 'number'],
+      ...details,
+    ],
+    keyOf,
+    empty: 'No hosts.',
+    filter,
+  });
+}
+
+function hostState({ isUp, health, isDrained, isOlder, record }) {
+  if (!isUp) return isDrained ? badge('drained, off') : badge('unreachable', 'bad');
+  const remarks = [
+    isDrained && 'drained',
+    record?.shutdown && 'shutting down',
+    health !== 'alive' && health,
+    record?.isStale && 'record stale',
+    isOlder && 'not upgraded',
+  ].filter(Boolean);
+  return badge(['up', ...remarks].join(', '), remarks.length === 0 ? 'good' : 'warning');
+}
+
+function memory({ isUp, record }) {
+  if (!isUp || record === null) return null;
+  const { roomBytes, memoryBytes } = record;
+  return html`${bytes(roomBytes)} free of ${bytes(memoryBytes)}<progress
+    max=${memoryBytes} value=${memoryBytes - roomBytes} aria-label="memory in use"></progress>`;
+}
+
+function linkTable(links, filter) {
+  const health = ({ connected, problem }) => {
+    const state = connected
+      ? badge('connected', problem ? 'warning' : 'good')
+      : badge('down', 'bad');
+    return problem === null ? state : html`${state} ${problem.message}. ${problem.hint}`;
+  };
+  return table('Links', links, {
+    columns: [
+      ['Host', keyOf, 'name'],
       ['Link', health, 'sentence'],
       ['Mode', ({ mode, modePolicy }) => `${mode}${modePolicy === 'auto' ? '' : ' (pinned)'}`],
-      ['Encryption', ({ encryption }) => encryption ?? '-'],
-      ['Transport', carrier],
-      ['Sent#', ({ wireBytesSent }) => bytes(wireBytesSent)],
-      ['Received#', ({ wireBytesReceived }) => bytes(wireBytesReceived)],
+      ['Encryption', ({ encryption }) => encryption],
+      ['Transport', ({ transport, streams }) => transport && `${transport}, ${streams} streams`],
+      ['Sent', ({ wireBytesSent }) => bytes(wireBytesSent), 'number'],
+      ['Received', ({ wireBytesReceived }) => bytes(wireBytesReceived), 'number'],
     ],
-    'No links.',
-  );
+    keyOf,
+    empty: 'No links.',
+    filter,
+  });
 }

@@ -1,206 +1,146 @@
-/**
- * The web UI's entry point. It holds the state that the agent streams, and redraws when that
- * changes.
- */
+/** The web UI's entry point. It draws the view that the address names, and again at each change. */
+import { Connection, request } from '/page/connection.js';
+import { dateAndTime } from '/page/format.js';
 import { render } from '/page/preact.js';
 import { html } from '/page/table.js';
 import { VIEWS } from '/page/views.js';
 
-/**
- * The agent sends an event at least every 2 s, so a longer silence means that the data is stale.
- */
-const STALE_AFTER_MS = 6000;
-const ASK_EVERY_MS = 5000;
-const LINK = '#t=';
+const ASK_EVERY_MS = 2000;
 const NO_QUORUM =
   'No quorum: unprotected VMs keep running, but none can start or migrate, and this page may be out of date.';
+const READ_ONLY = "To act from here, list move, cancel or evacuate in the agent's page.actions.";
 
-/** The documents received from /events, keyed by `view/name`. */
-let documents = new Map();
-/** The last document fetched on demand, and its URL. */
-let asked = { address: '', document: null };
-let heardAt = 0;
-let refusal = '';
-let stream = null;
-/** The error from the last failed request, shown above the view. */
-let notice = '';
+const connection = new Connection(draw);
+/** The last answer to a view's own request, with its address. */
+let asked = { address: null };
+let pendingAddress = null;
+/** Why the operator's last action failed. */
+let actionError = '';
 /** The proposed plan that is waiting for the operator's confirmation. */
 let proposal = null;
 
-function place() {
+function currentView() {
   const name = location.pathname.slice(1);
-  const query = new URLSearchParams(location.search);
-  const view = Object.hasOwn(VIEWS, name) ? name : 'overview';
-  return { view, filter: query.get('filter') ?? '', vm: query.get('vm') };
+  return Object.hasOwn(VIEWS, name) ? VIEWS[name] : VIEWS.overview;
 }
 
-function go(address, isNew) {
-  notice = '';
-  history[isNew ? 'pushState' : 'replaceState'](null, '', address);
+const currentQuery = () => new URLSearchParams(location.search);
+const addressToAsk = () => currentView().asks?.(currentQuery()) ?? null;
+
+function go(address) {
+  history.pushState(null, '', address);
+  window.scrollTo(0, 0);
+  enterView();
+}
+
+function enterView() {
+  actionError = '';
+  asked = { address: null };
+  draw();
+}
+
+function setQuery(key, value) {
+  const address = new URL(location.href);
+  if (value === '') address.searchParams.delete(key);
+  else address.searchParams.set(key, value);
+  history.replaceState(null, '', address);
+  draw();
+}
+
+/** Fetches what is too expensive for the live feed. */
+async function ask() {
+  const address = addressToAsk();
+  if (address === null || address === pendingAddress || connection.state !== 'live') return;
+  pendingAddress = address;
+  const answer = await request(address);
+  if (address !== pendingAddress) return;
+  pendingAddress = null;
+  asked = { address, ...answer };
+  draw();
+}
+
+async function act(action) {
+  const { document: answer, error = '' } = await request('/actions', JSON.stringify(action));
+  actionError = error;
+  if (error !== '') return draw();
+  proposal = action.type === 'evacuate' ? answer : null;
+  if (action.type === 'move') return go('/moves');
   draw();
   ask();
 }
 
-/** Fetches a view that is too expensive for the live feed. */
-async function ask() {
-  const { view } = place();
-  const address = `/${view}.json${location.search}`;
-  if (!VIEWS[view].isAsked || document.hidden || refusal !== '') return;
-  if (view === 'why' && place().vm === null) return;
-  const answer = await request(address);
-  if (answer !== null) asked = { address, document: answer };
-  draw();
-}
-
-/** Fetches JSON. On failure, stores the error in `notice` and returns null. */
-async function request(address, options) {
-  const answer = await fetch(address, options).catch(() => null);
-  if (answer?.ok) return answer.json();
-  notice = (await answer?.text()) ?? 'The agent did not answer.';
-  return null;
-}
-
-async function act(wish) {
-  const answer = await request('/actions', { method: 'POST', body: JSON.stringify(wish) });
-  if (answer === null) return draw();
-  proposal = wish.type === 'evacuate' ? answer : null;
-  go(wish.type === 'move' ? '/moves' : location.href, wish.type === 'move');
-}
-
-/**
- * The helpers that views use to offer actions. Buttons in table rows ask for confirmation, because
- * live updates can move a row under the pointer.
- */
-function controls(vm) {
-  const { node, actions } = documents.get('group/group');
-  const button = (needed, label, wish, question) => {
-    const click = () => (question === undefined || confirm(question)) && act(wish);
-    return actions.includes(needed) && html`<button onClick=${click}>${label}</button>`;
+/** What a view draws from. */
+function pageOf(group) {
+  const may = (permission) => group.actions.includes(permission);
+  // Buttons in table rows ask a question, because live updates can move a row under the pointer.
+  const button = (permission, label, action, question) => {
+    const click = () => (question === undefined || confirm(question)) && act(action);
+    return may(permission) && html`<button onClick=${click}>${label}</button>`;
   };
   return {
-    node,
-    vm,
+    group,
+    list: (view) => connection.list(view),
+    answer: asked.address === addressToAsk() ? asked.document : undefined,
+    query: currentQuery(),
+    setQuery,
+    go,
+    may,
     button,
-    local: listOf('vms'),
     proposal,
-    hosts: listOf('hosts').map(({ host }) => host),
   };
 }
 
-function listOf(view) {
-  return [...documents].filter(([name]) => name.startsWith(`${view}/`)).map(([, each]) => each);
+/** Without its agent the page knows nothing, so it shows nothing of what was true before. */
+function drawBody(group) {
+  const { state, refusal, heardAt } = connection;
+  if (state === 'connecting') return html`<main><p class="quiet">Waiting for the agent.</p></main>`;
+  if (state === 'refused') return html`<main><h1>No access</h1><p>${refusal}</p></main>`;
+  if (state === 'lost') {
+    const since = heardAt === null ? '' : ` since ${dateAndTime(heardAt)}`;
+    return html`<p class="banner" role="alert">No connection to the agent${since}. The state of the cluster is unknown.</p>
+      <main><p>VMs keep running without their agent. This page reconnects by itself; meanwhile, use the web UI of another host.</p></main>`;
+  }
+  const error = actionError || (asked.address === addressToAsk() && asked.error);
+  return html`${!group.health.hasQuorum && html`<p class="banner" role="status">${NO_QUORUM}</p>`}
+    ${error && html`<p class="error" role="alert">${error}</p>`}
+    <main key=${location.pathname}>${currentView().draw(pageOf(group))}</main>`;
 }
 
-function content({ view, filter, vm }) {
-  const { isAsked } = VIEWS[view];
-  const drawView = (shown) => VIEWS[view].draw(shown, controls(vm));
-  if (refusal !== '') return html`<p>${refusal}</p>`;
-  if (heardAt === 0) return html`<p class="quiet">Waiting for the agent.</p>`;
-  if (isAsked) {
-    const isKnown = asked.address === `/${view}.json${location.search}`;
-    const isEmpty = view === 'why' && vm === null;
-    if (isEmpty) return drawView([]);
-    return html`${vm === null ? '' : html`<h2>${vm}</h2>`}${isKnown ? drawView(asked.document) : ''}`;
-  }
-  if (view === 'overview') {
-    const hosts = listOf('hosts').filter(({ vote }) => vote !== null);
-    const lists = { hosts, vms: listOf('inventory'), moves: listOf('moves') };
-    return VIEWS.overview.draw(listOf('group'), lists);
-  }
-  const all = listOf(view === 'vms' ? 'inventory' : view);
-  if (view === 'group') return drawView(all);
-  const wanted = filter.toLowerCase();
-  const shown = all.filter((each) => JSON.stringify(each).toLowerCase().includes(wanted));
-  const hidden = all.length - shown.length;
-  const search = ({ target: { value } }) =>
-    go(value === '' ? `/${view}` : `/${view}?${new URLSearchParams({ filter: value })}`, false);
-  return html`<input type="search" placeholder="Filter" aria-label="Filter" value=${filter} onInput=${search} />
-    ${drawView(shown)}
-    ${hidden === 0 ? '' : html`<p class="quiet">${hidden} more do not match the filter.</p>`}`;
+function drawHeader(group) {
+  const tabs = Object.entries(VIEWS).map(([name, view]) => {
+    const current = view === currentView() ? 'page' : null;
+    return (
+      view.isTab !== false && html`<a href=${`/${name}`} aria-current=${current}>${view.title}</a>`
+    );
+  });
+  const isLive = connection.state === 'live';
+  return html`<header>
+    <a class="brand" href="/"><img src="/page/icon.svg" alt="" />dwcp <span class="quiet">${group?.node}</span></a>
+    <nav>${tabs}</nav>
+    <output>
+      ${group?.actions.length === 0 && html`<span class="badge" title=${READ_ONLY}>read-only</span>`}
+      <span class=${isLive ? 'badge good' : 'badge'}>${isLive ? 'live' : 'not connected'}</span>
+    </output>
+  </header>`;
 }
 
 function draw() {
-  const at = place();
-  const ageMs = performance.now() - heardAt;
-  const isStale = heardAt === 0 || ageMs > STALE_AFTER_MS;
-  const { node = '', health } = documents.get('group/group') ?? {};
-  const tabs = Object.entries(VIEWS).map(([name, { title }]) => {
-    const current = name === at.view ? 'page' : null;
-    return html`<a href=${`/${name}`} aria-current=${current}>${title}</a>`;
-  });
-  const heard = heardAt === 0 ? 'not connected' : `no update for ${Math.round(ageMs / 1000)} s`;
-  render(
-    html`<header><b>${node}</b>${tabs}<output>${isStale ? heard : 'live'}</output></header>
-      ${health?.hasQuorum === false && html`<p class="banner" role="status">${NO_QUORUM}</p>`}
-      ${notice && html`<p class="bad" role="alert">${notice}</p>`}
-      <main class=${isStale && heardAt > 0 ? 'stale' : ''}>${content(at)}</main>`,
-    document.body,
-  );
-  document.title = `${node} ${VIEWS[at.view].title}`;
-}
-
-function listen() {
-  stream = new EventSource('/events');
-  const hear = (type, change) => {
-    stream.addEventListener(type, ({ data }) => {
-      heardAt = performance.now();
-      change(Object.entries(JSON.parse(data)));
-      draw();
-    });
-  };
-  hear('snapshot', (entries) => {
-    documents = new Map(entries);
-  });
-  hear('patch', (entries) => {
-    for (const [name, value] of entries) {
-      if (value === null) documents.delete(name);
-      else documents.set(name, value);
-    }
-  });
-  hear('alive', () => {});
-  // EventSource gives up after a refusal and hides the status, so a plain request fetches the reason.
-  stream.addEventListener('error', async () => {
-    if (stream.readyState !== EventSource.CLOSED) return;
-    const answer = await fetch('/group.json');
-    refusal = answer.ok
-      ? 'Too many browser tabs are connected. Close one, and reload this one.'
-      : await answer.text();
-    draw();
-  });
-}
-
-/**
- * Logs in with the secret in the link's fragment. It is posted explicitly, because browsers never
- * send the part after #.
- */
-async function enter() {
-  if (!location.hash.startsWith(LINK)) return;
-  const answer = await fetch('/login', { method: 'POST', body: location.hash.slice(LINK.length) });
-  history.replaceState(null, '', location.pathname + location.search);
-  if (!answer.ok) refusal = await answer.text();
-}
-
-/**
- * Streams events only while the tab is visible, because a browser allows six connections per host
- * across all tabs.
- */
-function follow() {
-  stream?.close();
-  if (!document.hidden && refusal === '') listen();
-  ask();
+  const [group] = connection.list('group');
+  if (connection.state !== 'live') [asked, pendingAddress] = [{ address: null }, null];
+  else if (asked.address !== addressToAsk()) ask();
+  render(html`${drawHeader(group)}${drawBody(group)}`, document.body);
+  document.title = `${group?.node ?? 'dwcp'} ${currentView().title}`;
 }
 
 document.addEventListener('click', (event) => {
   const link = event.target.closest('a');
   if (link === null || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
-  go(link.getAttribute('href'), true);
+  go(link.getAttribute('href'));
 });
-window.addEventListener('popstate', () => go(location.href, false));
-setInterval(draw, 1000);
+window.addEventListener('popstate', enterView);
+// A new link differs from the open page only in its fragment, so the browser does not reload.
+window.addEventListener('hashchange', () => connection.open());
+document.addEventListener('visibilitychange', () => connection.open());
 setInterval(ask, ASK_EVERY_MS);
-draw();
-await enter();
-document.addEventListener('visibilitychange', follow);
-follow();
-draw();
+connection.open();

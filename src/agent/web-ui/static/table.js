@@ -1,4 +1,4 @@
-/** The template tag and the table that all views share. */
+/** The template tag, the table and its filter, which all views share. */
 import htm from '/page/htm.js';
 import { Component, h } from '/page/preact.js';
 
@@ -10,31 +10,56 @@ export const html = htm.bind(h);
  */
 const ROWS_AT_FIRST = 200;
 
-/** Each column is `[heading, fill, cssClass?]`. A heading that ends in # marks a column of numbers. */
-export function table(rows, columns, empty) {
+/** A state in a word or two. `kind` is `good`, `busy`, `warning` or `bad`. */
+export function badge(text, kind = '', title = undefined) {
+  return html`<span class=${`badge ${kind}`} title=${title}>${text}</span>`;
+}
+
+export function filterBox({ query, setQuery }) {
+  return html`<input type="search" placeholder="Filter" aria-label="Filter"
+    value=${query.get('filter')} onInput=${({ target }) => setQuery('filter', target.value)} />`;
+}
+
+/**
+ * Each column is `[heading, fill, cssClass?]`. The class `actions` marks what the filter skips.
+ * `keyOf` names a row's subject, so that the focus and a selection never pass to another's row.
+ */
+export function table(label, rows, { columns, keyOf, empty, filter = null }) {
   if (rows.length === 0) return html`<p class="quiet">${empty}</p>`;
-  return html`<${Table} rows=${rows} columns=${columns} />`;
+  const shown = filter ? rows.filter((row) => matches(row, columns, filter)) : rows;
+  const hiddenCount = rows.length - shown.length;
+  return html`${shown.length > 0 && h(Table, { label, rows: shown, columns, keyOf })}
+    ${hiddenCount > 0 && html`<p class="quiet">The filter hides ${hiddenCount} of ${rows.length}.</p>`}`;
+}
+
+function matches(row, columns, filter) {
+  const cells = columns.flatMap(([, fill, kind]) => (kind === 'actions' ? [] : textOf(fill(row))));
+  const text = cells.join(' ').toLowerCase();
+  return filter
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => text.includes(word));
+}
+
+function textOf(content) {
+  if (Array.isArray(content)) return content.map(textOf).join('');
+  if (content?.props) return textOf(content.props.children);
+  return typeof content === 'boolean' ? '' : `${content ?? ''}`;
 }
 
 class Table extends Component {
-  render({ rows, columns }, { isWhole }) {
+  render({ label, rows, columns, keyOf }, { isWhole }) {
     const shown = isWhole ? rows : rows.slice(0, ROWS_AT_FIRST);
     const showAll = () => this.setState({ isWhole: true });
-    const offer = html`<p><button onClick=${showAll}>Show all ${rows.length} rows</button></p>`;
-    return html`${drawRows(shown, columns)}${shown.length < rows.length && offer}`;
+    const heads = columns.map(([heading, , kind]) => html`<th class=${kind}>${heading}</th>`);
+    // A narrow window has no heading row, and shows `data-label` above each cell.
+    const cellsOf = (row) =>
+      columns.map(
+        ([heading, fill, kind]) =>
+          html`<td class=${kind} data-label=${heading}>${fill(row) ?? '-'}</td>`,
+      );
+    const lines = shown.map((row) => html`<tr key=${keyOf(row)}>${cellsOf(row)}</tr>`);
+    return html`<table aria-label=${label}><thead><tr>${heads}</tr></thead><tbody>${lines}</tbody></table>
+      ${shown.length < rows.length && html`<p><button onClick=${showAll}>Show all ${rows.length} rows</button></p>`}`;
   }
-}
-
-function drawRows(rows, columns) {
-  const heads = columns.map(([title]) => {
-    const isNumber = title.endsWith('#');
-    return html`<th class=${isNumber ? 'number' : ''}>${title.replace('#', '')}</th>`;
-  });
-  const lines = rows.map((row) => {
-    const cells = columns.map(([title, fill, kind = '']) => {
-      return html`<td class=${title.endsWith('#') ? 'number' : kind}>${fill(row)}</td>`;
-    });
-    return html`<tr>${cells}</tr>`;
-  });
-  return html`<table><thead><tr>${heads}</tr></thead><tbody>${lines}</tbody></table>`;
 }
