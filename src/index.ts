@@ -43,6 +43,7 @@ export type {
   DomainSpec,
   DomainSummary,
   Domains,
+  UnmanagedDomain,
 } from './ports/domains.ts';
 export type { Cipher } from './ports/encryption.ts';
 export type { Expiry } from './ports/expiry.ts';

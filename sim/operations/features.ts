@@ -48,6 +48,8 @@ const SHARES = {
   backups: 15,
   /** The QEMU VMs are libvirt's domains. */
   domains: 30,
+  /** The cluster's settings adopt the domains, and declare their shared storage. */
+  automaticAdoption: 40,
   /** Plain QEMU VMs are released, and keep running outside dwcp. */
   releases: 20,
   /** QEMUs that were started by hand write to the shared disk. */

@@ -4,7 +4,7 @@ import type { DwcpNode } from '../api/node.ts';
 import type { GuestStatus, VmOwner } from '../api.ts';
 import type { GuestKind } from '../ports/guest-kinds.ts';
 import type { VmSurvival } from '../ports/vms.ts';
-import { type VmProblem, vmProblemsOf } from './vm-problems.ts';
+import { isUnreachable, type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
 export interface ClusterVm {
   readonly name: string;
@@ -22,6 +22,8 @@ export interface ClusterVm {
     | 'unknown';
   /** The VM's owner. Null if it has none. */
   readonly host: string | null;
+  /** Present if the VM has no owner: the host where it last ran, or that has its disks. */
+  readonly lastHost?: string;
   readonly movingTo: string | null;
   readonly epoch: number | null;
   readonly kind: GuestKind | null;
@@ -30,6 +32,8 @@ export interface ClusterVm {
   readonly autostart: boolean;
   /** The VM was restored or recovered, and starts only after `dwcp vm confirm`. */
   readonly isUnconfirmed: boolean;
+  /** Present if the VM has VNC or SPICE consoles, and its host has answered. */
+  readonly consoles?: readonly string[];
   /** Present if the VM should run, and does not. */
   readonly waitsFor?: string;
   /** Present if the VM does not do what was asked. */
@@ -51,6 +55,7 @@ interface DefinedVm {
   readonly memoryBytes: number;
   readonly autostart?: boolean;
   readonly isUnconfirmed?: boolean;
+  readonly lastHost?: string;
 }
 
 export type FetchHostGuests = (host: string) => Promise<readonly GuestStatus[]>;
@@ -64,6 +69,7 @@ export async function collectHostReports(
 ): Promise<HostReports> {
   const guests = new Map<string, readonly GuestStatus[]>();
   const hosts = new Set(node.owners().map(({ owner }) => owner));
+  for (const member of node.groupMembers()) if (isUnreachable(member)) hosts.delete(member.host);
   const ask = async (host: string): Promise<unknown> => guests.set(host, await guestsOf(host));
   await new Promise((resolve) => {
     const timer = setTimeout(resolve, HOST_REPORT_TIMEOUT_MS).unref();
@@ -113,6 +119,7 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
       name,
       state: owner === undefined ? (guest?.state ?? offStateOf(name)) : stateOf(owner, guest),
       host: owner?.owner ?? (guest === undefined ? null : node.id),
+      ...(definition?.lastHost && !owner && { lastHost: definition.lastHost }),
       movingTo: owner?.movingTo ?? null,
       epoch: owner?.epoch ?? null,
       kind: (guest?.isDomain ? 'libvirt' : guest?.kind) ?? definedKind ?? null,
@@ -120,6 +127,7 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
       isDefined: definition !== undefined,
       autostart: definition?.autostart === true,
       isUnconfirmed: definition?.isUnconfirmed === true,
+      ...(guest?.consoles?.length && { consoles: guest.consoles }),
       ...waitReasonsByVm.get(name),
       ...(problems && { problems }),
       ...((owner || survival.isProtectionWanted) && { survival }),

@@ -10,6 +10,7 @@ import { shell } from '../util/shell.ts';
 import { formatBytes, parseBytes } from '../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, formatTable, printResult } from './output.ts';
+import { unmanagedDomainLines } from './unmanaged-domains.ts';
 
 interface DefineOptions extends ConnectionOptions {
   readonly sharedDisk?: readonly string[];
@@ -37,24 +38,24 @@ export async function listDefinedVms(options: ConnectionOptions): Promise<void> 
 }
 
 export async function listClusterVms(options: ConnectionOptions): Promise<void> {
-  const vms = await withAgent(options, (client) => client.clusterVms());
-  const rows = vms.map(
-    ({ name, state, host, movingTo, kind, memoryBytes, autostart, isUnconfirmed, survival }) => [
-      name,
-      isUnconfirmed ? `${state}, unconfirmed` : state,
-      movingTo === null ? (host ?? '-') : `${host} -> ${movingTo}`,
-      kind ?? '-',
-      memoryBytes === null ? '-' : formatBytes(memoryBytes),
-      autostart ? 'yes' : '-',
-      survival?.summary ?? '-',
-    ],
+  const [vms, unmanagedLines] = await withAgent(options, (client) =>
+    Promise.all([client.clusterVms(), unmanagedDomainLines(client, options)]),
   );
+  const rows = vms.map((vm) => [
+    vm.name,
+    vm.isUnconfirmed ? `${vm.state}, unconfirmed` : vm.state,
+    vm.movingTo === null ? (vm.host ?? vm.lastHost ?? '-') : `${vm.host} -> ${vm.movingTo}`,
+    vm.kind ?? '-',
+    vm.memoryBytes === null ? '-' : formatBytes(vm.memoryBytes),
+    vm.autostart ? 'yes' : '-',
+    vm.survival?.summary ?? '-',
+  ]);
   const table = formatTable(
     ['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART', 'FAILOVER'],
     rows,
   );
   const problemLines = vms.flatMap(({ problems = [] }) => problems.map(({ text }) => text));
-  printResult(options, vms, [table, ...problemLines].join('\n'));
+  printResult(options, vms, [table, ...problemLines, ...unmanagedLines].join('\n'));
 }
 
 function addDefineCommand(parent: Command): void {
@@ -68,7 +69,10 @@ function addDefineCommand(parent: Command): void {
     "store a VM's QEMU arguments in the cluster, so that it can be started by name",
     'dwcp vm define vm1 --shared-disk /san/vm1 --config agent.yaml -- -m 2G -display none -drive file=/san/vm1,format=raw',
   )
-    .option('--shared-disk <path...>', 'a writable disk on storage that every host sees')
+    .option(
+      '--shared-disk <path...>',
+      'a writable disk on storage that every host sees, unless it is below storage.shared',
+    )
     .option(
       '--local-disk <path...>',
       'a writable disk on this host; the VM starts only where the disk is',

@@ -14,6 +14,8 @@ export interface Domains {
    * off, and needs no libvirt.
    */
   local(which?: 'all' | 'unmanaged' | 'unmanagedRunning'): Promise<readonly string[]>;
+  /** The domains of all hosts that are no VMs of the cluster, as each host last reported them. */
+  unmanaged(): readonly UnmanagedDomain[];
   /** The managed domains in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedDomain[]>;
   /** The same without their disks, which take seconds to read in thousands of new definitions. */
@@ -22,13 +24,27 @@ export interface Domains {
   objectionTo(vm: string): DwcpError | null;
 }
 
+/** A domain in some host's libvirt that the cluster does not manage. */
+export interface UnmanagedDomain {
+  readonly name: string;
+  readonly uuid: string;
+  readonly host: string;
+  /** `unknown` while that host is down. */
+  readonly state: 'running' | 'paused' | 'off' | 'unknown';
+  /** It is an old copy of a managed domain, and dwcp could not remove it safely. */
+  readonly isLeftover: boolean;
+  /** Why it is not adopted or removed, and what to do. */
+  readonly reason: string;
+}
+
 /** A libvirt domain to adopt. */
 export interface DomainOptions {
   /** The domain's name in libvirt, which becomes the name of the VM. */
   readonly name: string;
   /**
-   * Files, devices and whole directories that every host sees. All other disks count as local, and
-   * so do NVRAM and TPM state. By default an earlier adoption's list is kept.
+   * Files, devices and whole directories that every host sees, besides those of the setting
+   * `storage.shared`. All other disks count as local, and so do NVRAM and TPM state. By default an
+   * earlier adoption's list is kept.
    */
   readonly sharedDisks?: readonly string[] | undefined;
   /** By default taken over from libvirt, or from an earlier adoption. */
@@ -52,6 +68,8 @@ export interface DefinedDomain {
   };
   readonly memoryBytes: number;
   readonly owner: string | null;
+  /** Present if it has no owner: the host where it last ran, whose libvirt has its definition. */
+  readonly lastHost?: string;
   readonly autostart: boolean;
   /** Present after a restore or a recovery, until an operator confirms the VM. */
   readonly isUnconfirmed?: boolean;
@@ -67,6 +85,8 @@ export interface DomainSpec {
   /** The persistent definition, with its secrets. */
   readonly xml: string;
   readonly sharedDisks: readonly string[];
+  /** Those of `sharedDisks` that only the setting `storage.shared` has declared. */
+  readonly sharedBySetting?: readonly string[] | undefined;
   /** The host whose libvirt `xml` came from, and the VM's last ownership epoch at that time. */
   readonly host: string;
   readonly epoch: number;
@@ -86,6 +106,20 @@ export interface DomainSpec {
 export interface DomainOverlay {
   readonly file: string;
   readonly modifiedMs: number;
+}
+
+export interface ListedDomain extends DomainId {
+  readonly state: 'running' | 'paused' | 'off';
+  /** It has no definition, and vanishes when it stops. */
+  readonly isTransient?: true | undefined;
+}
+
+/** A domain that is no VM of its host, as that host tells the others. */
+export interface ReportedDomain extends ListedDomain {
+  /** It has the UUID of another host's VM, and has outlived an attempt to remove it. */
+  readonly isLeftover?: true | undefined;
+  /** Why the last attempt to adopt or remove it failed. */
+  readonly failure?: string | undefined;
 }
 
 export interface ActiveDomain extends DomainId {
@@ -150,7 +184,9 @@ export interface LocalLibvirt {
   savesAtShutdown(): boolean;
   /** False only if the domain certainly has no QEMU here. It does not ask libvirtd. */
   mayBeRunning(name: string): boolean;
-  list(done: Completion<readonly DomainId[]>): void;
+  list(done: Completion<readonly ListedDomain[]>): void;
+  /** Fails with `ERR_DWCP_TIMEOUT` while the domain is transient, starts, migrates or has another job. */
+  requireSettled(name: string, done: Completion<void>): void;
   /** The domains that have a QEMU. It does not call libvirt's daemon, which may be stopped or waiting for the hook. */
   activeDomains(done: Completion<readonly ActiveDomain[]>): void;
   /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */

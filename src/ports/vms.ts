@@ -133,6 +133,8 @@ export interface DefinedVm {
   readonly memoryBytes: number;
   /** The host that owns the VM according to the replicated log. Null while the VM runs nowhere. */
   readonly owner: string | null;
+  /** Present if it has no owner: the host where it last ran, or that has its local disks. */
+  readonly lastHost?: string;
   /** Present after a restore or a recovery, until an operator confirms the VM. */
   readonly isUnconfirmed?: boolean;
   /** Present if the VM was defined with autostart. */

@@ -263,6 +263,7 @@ export class FakeNode implements DwcpNode {
     local: async () => [],
     list: async () => [],
     summaries: async () => [],
+    unmanaged: () => [],
     objectionTo: () => null,
   };
   readonly vms: DwcpNode['vms'] = {

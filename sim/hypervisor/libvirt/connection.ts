@@ -4,6 +4,7 @@ import {
   type DiskWrites,
   type DomainId,
   type DomainState,
+  type LIST_FILTERS,
   type LibvirtConnection,
   type LifecycleEvent,
   type MigrationPhaseInput,
@@ -51,8 +52,12 @@ export class SimConnection implements LibvirtConnection {
     this.#call('version', done, (reply) => reply(succeeded(9_000_000)));
   }
 
-  list(done: Completion<readonly DomainId[]>): void {
-    this.#call('list', done, (reply) => reply(succeeded(this.#daemon.domains.map(({ id }) => id))));
+  list(filter: keyof typeof LIST_FILTERS, done: Completion<readonly DomainId[]>): void {
+    const matches = ({ state: { state }, definition }: SimDomain): boolean =>
+      filter === 'transient' ? definition === null : filter === 'all' || filter === state;
+    this.#call('list', done, (reply) =>
+      reply(succeeded(this.#daemon.domains.filter(matches).map(({ id }) => id))),
+    );
   }
 
   lookup(name: string, done: Completion<DomainId | null>): void {

@@ -55,7 +55,7 @@ export function* leaseDrill(op: Operator): Script {
   if (!entry || !host || !op.agents.some((other) => other !== host && mayRunOn(entry, other)))
     return;
   const { name: vm } = entry;
-  yield* op.run(host, { type: 'setLease', leaseMs });
+  yield* op.run(host, { type: 'set', key: 'failover.leaseMs', value: leaseMs });
   const uncovered = (): string | null => {
     const lease = site.agents.node(host)?.log.machine.hostLeases.covering(vm);
     // A longer lease of the time of the faults must have run out.

@@ -18,8 +18,10 @@ import type { DomainOptions } from '../../../src/ports/domains.ts';
 import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import type { Backup, RecoveryReport, RestoreReport } from '../../../src/ports/recovery.ts';
+import type { SettingValue } from '../../../src/ports/settings.ts';
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
+import type { SettingKey } from '../../../src/protocols/settings/table.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { AdoptDomain } from '../../../src/protocols/vms/domains/adopt.ts';
 import { SetProtection } from '../../../src/protocols/vms/protection/protect.ts';
@@ -58,7 +60,7 @@ export type Command =
   | { readonly type: 'recover'; readonly isDryRun: boolean }
   | { readonly type: 'backup' }
   | { readonly type: 'protect'; readonly vm: string; readonly isWanted: boolean }
-  | { readonly type: 'setLease'; readonly leaseMs: number }
+  | { readonly type: 'set'; readonly key: SettingKey; readonly value: SettingValue | null }
   /** What an agent does when it is told to stop. */
   | { readonly type: 'releaseLease' }
   | { readonly type: 'restore'; readonly text: string }
@@ -144,8 +146,8 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
       return recovery.recover(OPERATOR, command.isDryRun, done);
     case 'protect':
       return vms.run(new SetProtection(command.vm, command.isWanted, knowledge), done);
-    case 'setLease':
-      return node.settings.set('failover.leaseMs', command.leaseMs, done);
+    case 'set':
+      return node.settings.set(command.key, command.value, done);
     case 'releaseLease':
       return vms.releaseLease(done);
     case 'backup':

@@ -17,7 +17,8 @@ export function protectionOf({ site }: Operator): SiteProtection {
 export function* protectVms(op: Operator): Script {
   const host = op.site.world.hostAt(0);
   const { leaseMs } = protectionOf(op);
-  while (!(yield* op.run(host, { type: 'setLease', leaseMs })).ok) yield* op.sleep(0.3);
+  while (!(yield* op.run(host, { type: 'set', key: 'failover.leaseMs', value: leaseMs })).ok)
+    yield* op.sleep(0.3);
   for (const { name: vm } of op.site.vms)
     if (vm !== 'web' || op.chance(70)) yield* op.run(host, { type: 'protect', vm, isWanted: true });
 }
@@ -26,7 +27,11 @@ export function* changeProtection(op: Operator, { name: vm }: CatalogVm): Script
   const at = op.pick(op.agents);
   if (at === undefined) return;
   if (op.chance(50)) {
-    yield* op.run(at, { type: 'setLease', leaseMs: op.pick(LEASES_MS) as number });
+    yield* op.run(at, {
+      type: 'set',
+      key: 'failover.leaseMs',
+      value: op.pick(LEASES_MS) as number,
+    });
     return;
   }
   yield* op.run(at, { type: 'protect', vm, isWanted: false });

@@ -1,5 +1,6 @@
 /** What operators do with virsh, on any host and at any moment, without asking dwcp. */
 import type { Outcome } from '../../../src/util/errors.ts';
+import { SHARED_VOLUME } from '../../hypervisor/disk/storage.ts';
 import { domainXml } from '../../hypervisor/libvirt/definition.ts';
 import type { SimLibvirtd } from '../../hypervisor/libvirt/libvirtd.ts';
 import type { SimHost } from '../../world/world.ts';
@@ -13,11 +14,24 @@ import type { Site } from '../site/site.ts';
 export function* adoptDomain(op: Operator, vm: CatalogVm, host: SimHost): Script {
   const { site } = op;
   if (op.chance(50)) yield* wait((resume) => virshStart(site, vm, host, resume));
+  if (site.features.has('automaticAdoption')) return yield* awaitAdoption(op, vm, host);
   const sharedDisks = vm.spec.kind === 'qemu' ? vm.spec.sharedDisks : [];
   const command = { type: 'adoptDomain', options: { name: vm.name, sharedDisks } } as const;
   for (;;) {
     defineIfMissing(site, vm, host);
     if ((yield* op.run(host, command)).ok) return;
+    yield* op.sleep(0.3);
+  }
+}
+
+function* awaitAdoption(op: Operator, vm: CatalogVm, host: SimHost): Script {
+  const settings = [
+    { type: 'set', key: 'storage.shared', value: SHARED_VOLUME },
+    { type: 'set', key: 'libvirt.adopt', value: true },
+  ] as const;
+  for (const setting of settings) while (!(yield* op.run(host, setting)).ok) yield* op.sleep(0.3);
+  while (!op.site.agents.node(host)?.vms.knowledge.isDefined(vm.name)) {
+    defineIfMissing(op.site, vm, host);
     yield* op.sleep(0.3);
   }
 }

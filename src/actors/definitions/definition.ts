@@ -22,6 +22,7 @@ import { vmFactsFromXml } from '../../protocols/libvirt/definition.ts';
 import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
 import type { UnconfirmedReason } from '../../protocols/recovery/unconfirmed.ts';
 import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
+import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
@@ -97,6 +98,7 @@ const domainSchema: z.ZodType<DomainSpec> = z.object({
   uuid: z.guid(),
   xml: z.string().max(DOMAIN_XML_CHARS_MAX),
   sharedDisks: z.array(name).max(256),
+  sharedBySetting: z.array(name).optional(),
   host: name,
   epoch: amount,
   isSaved: z.boolean(),
@@ -152,13 +154,17 @@ export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
 
 /**
  * Validates a VM's spec, and throws a `DwcpError` if it is invalid. Called when the VM is defined,
- * and again by the host that starts it.
+ * and again by the host that starts it. An undeclared disk in `sharedDirectories` becomes shared.
  */
-export function validateVmSpec(submittedSpec: unknown): VmSpec {
+export function validateVmSpec(
+  submittedSpec: unknown,
+  sharedDirectories: readonly string[] = [],
+): VmSpec {
   const spec = validate(specSchema, submittedSpec, 'the definition', DEFINE_HELP_HINT);
   if (spec.kind === 'memory') return spec;
   for (const arg of withoutConfinement(spec.args)) checkArgumentPortable(arg);
   parseDefinedTaps(spec.args);
+  const sharedDisks = [...spec.sharedDisks];
   for (const file of readCommandLine(spec.args).flatMap(writableFilesOf)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
       const hint = 'Name every disk by its full path.';
@@ -168,8 +174,12 @@ export function validateVmSpec(submittedSpec: unknown): VmSpec {
         { hint },
       );
     }
-    const declaredDisks = [...spec.sharedDisks, ...spec.localDisks];
+    const declaredDisks = [...sharedDisks, ...spec.localDisks];
     if (declaredDisks.includes(file) || declaredDisks.includes(filePathOfImageName(file))) continue;
+    if (isDeclaredShared(filePathOfImageName(file), sharedDirectories)) {
+      sharedDisks.push(filePathOfImageName(file));
+      continue;
+    }
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
       `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,
@@ -178,7 +188,7 @@ export function validateVmSpec(submittedSpec: unknown): VmSpec {
       },
     );
   }
-  return spec;
+  return validate(specSchema, { ...spec, sharedDisks }, 'the definition', DEFINE_HELP_HINT);
 }
 
 /** The images that a VM with these arguments writes to. */

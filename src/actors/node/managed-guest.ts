@@ -73,7 +73,7 @@ export function statusOf(
     pageBytes: details ? details.hostPageBytes : guest.description.pageBytes,
     memory: vmm ? (vmm.memory?.dataPath ?? null) : 'direct',
     memoryReason: vmm?.memory?.reason ?? null,
-    consoles: [...(details?.consoles ?? [])],
+    consoles: [...(vmm?.consoles ?? [])],
     migrationId,
     epoch,
     workload: workload ?? view.guests.get(name)?.workload ?? null,

@@ -2,6 +2,7 @@
 import type { Clock } from '../../ports/clock.ts';
 import type { DefinedDomain, DomainSummary } from '../../ports/domains.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { DefinedVm } from '../../ports/vms.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { type InterruptibleWork, mapInterruptibly, runInSlices } from '../../util/slices.ts';
@@ -64,9 +65,12 @@ export class VmDefinitionReader {
     const listed = yield* mapInterruptibly(this.#definitions.all(), ([vm, definition]) => {
       const { spec, autostart, unconfirmed } = definition;
       if (spec.kind === 'libvirt') return null;
-      const owner = this.#dependencies.ownership.get(vm)?.owner ?? null;
+      const { ownership } = this.#dependencies;
+      const owner = ownership.get(vm)?.owner ?? null;
+      const lastHost = owner === null && lastHostOf(definition, ownership.history(vm));
       const { memoryBytes } = vmFactsOfSpec(vm, spec);
       const flags = {
+        ...(lastHost && { lastHost }),
         ...(autostart && { autostart }),
         ...(unconfirmed && { isUnconfirmed: true }),
       };
@@ -78,4 +82,10 @@ export class VmDefinitionReader {
   #run<T>(work: InterruptibleWork<T>, done: Completion<T>): void {
     runStepsWithoutClock(runInSlices(this.#dependencies.clock, work), done);
   }
+}
+
+/** The last owner may only have claimed the VM, so a local disk counts first. */
+function lastHostOf({ images }: Definition, history: VmHistory | null): string | undefined {
+  if (images !== null && images.epoch >= (history?.lastEpoch ?? 0)) return images.host;
+  return history?.images.find(({ host }) => host !== null)?.host ?? history?.lastOwner;
 }

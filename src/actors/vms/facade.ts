@@ -3,8 +3,9 @@ import { refuseMisspelledOptions } from '../../hypervisors/qemu/misspelled.ts';
 import type { Domains } from '../../ports/domains.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { VmSpec, Vms } from '../../ports/vms.ts';
+import { sharedDirectoriesOf } from '../../protocols/settings/table.ts';
 import { Define } from '../../protocols/vms/define.ts';
-import type { VmProcedureCore } from '../../protocols/vms/procedure.ts';
+import type { HostKnowledge, VmProcedureCore } from '../../protocols/vms/procedure.ts';
 import { SetProtection } from '../../protocols/vms/protection/protect.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { Stop } from '../../protocols/vms/stop.ts';
@@ -26,7 +27,9 @@ export function vmsFacade(
     list: () => toPromise((done) => vms.listings.vms(done)),
     define: (vm, spec, options) => {
       const autostart = spec !== null && options?.autostart === true;
-      return run(() => new Define(validateGuestName(vm), acceptSpec(spec), knowledge, autostart));
+      return run(
+        () => new Define(validateGuestName(vm), acceptSpec(spec, knowledge), knowledge, autostart),
+      );
     },
     start: (vm, options) => {
       const consent = { stateIsLost: options?.stateIsLost === true };
@@ -42,8 +45,10 @@ export function vmsFacade(
   };
 }
 
-export function domainsFacade({ domains, listings }: VmSubsystem, calls: PendingCalls): Domains {
+export function domainsFacade(vms: VmSubsystem, calls: PendingCalls): Domains {
+  const { domains, listings } = vms;
   return {
+    unmanaged: () => vms.unmanagedDomains(),
     local: (which = 'all') => calls.begin((done) => domains.names(which, done)),
     list: () => toPromise((done) => listings.domains(done)),
     summaries: () => toPromise((done) => listings.domainSummaries(done)),
@@ -51,8 +56,9 @@ export function domainsFacade({ domains, listings }: VmSubsystem, calls: Pending
   };
 }
 
-function acceptSpec(submitted: VmSpec | null): VmSpec | null {
-  const spec = submitted === null ? null : validateVmSpec(submitted);
+function acceptSpec(submitted: VmSpec | null, { settings }: HostKnowledge): VmSpec | null {
+  const spec =
+    submitted === null ? null : validateVmSpec(submitted, sharedDirectoriesOf(settings()));
   if (spec?.kind === 'qemu') refuseMisspelledOptions(spec.args);
   return spec;
 }

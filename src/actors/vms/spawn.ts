@@ -4,6 +4,7 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
+import type { UnmanagedDomain } from '../../ports/domains.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
@@ -11,7 +12,9 @@ import type { VmSurvival } from '../../ports/vms.ts';
 import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
+import { DomainDiscovery } from '../../protocols/vms/domains/discovery.ts';
 import { ReconcileDomain } from '../../protocols/vms/domains/reconcile.ts';
+import { UnmanagedDomains } from '../../protocols/vms/domains/unmanaged.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
@@ -45,6 +48,7 @@ import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn
 import { askAllHosts } from './ask-all.ts';
 import { coverageWatchActor } from './coverage-watch.ts';
 import { VmDefinitionReader } from './definition-reader.ts';
+import { domainDiscoveryActor } from './domains/discovery.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies } from './fencing.ts';
@@ -101,6 +105,7 @@ export class VmSubsystem {
     done(failed(embeddedHostError(this.#dependencies.self)));
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
+  readonly #discovery: DomainDiscovery;
   readonly #procedures: ActorRef<ProceduresMessage>;
   readonly #peerCalls: PeerCalls<VmCallRequest, typeof VM_CALLS.answerSchemas>;
   readonly #fencing: SpawnedFencing;
@@ -133,6 +138,7 @@ export class VmSubsystem {
       this.domains.domainKnowledge,
       leaseExpiry,
     );
+    this.#discovery = new DomainDiscovery(this.knowledge);
     this.listings = new VmDefinitionReader(dependencies, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       vmProcedureActor({
@@ -197,17 +203,13 @@ export class VmSubsystem {
         }),
       );
     if (ports.domains === undefined) return;
-    host.spawn(
-      domainWatchActor({
-        libvirt: ports.domains,
-        ownership,
-        knowledge,
-        domains,
-        writers: this.writers.watch,
-        run,
-        warn,
-      }),
-    );
+    const watching = { libvirt: ports.domains, ownership, knowledge, domains, run, warn };
+    host.spawn(domainWatchActor({ ...watching, writers: this.writers.watch }));
+    host.spawn(domainDiscoveryActor({ ...watching, core: this.#discovery }));
+  }
+
+  unmanagedDomains(): readonly UnmanagedDomain[] {
+    return new UnmanagedDomains(this.knowledge, this.#discovery.report).list();
   }
 
   run<T>(core: VmProcedureCore<T>, done: Completion<T>): void {

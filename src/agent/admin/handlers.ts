@@ -180,6 +180,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     }),
     listUnmanagedDomains: (request, operator) =>
       migrations.callOn(request.host, 'listUnmanagedDomains', request, operator),
+    listReportedDomains: () => ({ json: JSON.stringify(node.domains.unmanaged()) }),
     adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
       const domainOptions = {
         ...(sharedDisks.length > 0 && { sharedDisks }),

@@ -14,6 +14,7 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agen
 import { describeSlowDataPaths } from '../data-paths.ts';
 import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
+import { listUnmanagedDomains, unmanagedDomainLines } from '../unmanaged-domains.ts';
 import { addAdoptCommand } from '../vm-adopt.ts';
 import { addLifecycleCommands, listClusterVms, listDefinedVms } from '../vm-lifecycle.ts';
 import { addProtectCommands } from '../vm-protect.ts';
@@ -23,6 +24,7 @@ import { addConfirmCommand } from './recovery.ts';
 interface ListOptions extends ConnectionOptions {
   readonly defined?: true;
   readonly all?: true;
+  readonly unmanaged?: true;
 }
 
 export function addVmCommands(program: Command): void {
@@ -43,7 +45,7 @@ function addListCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'list',
-    'list the VMs on this host',
+    "list the VMs on this host, and every host's unmanaged libvirt domains",
     'dwcp vm list --config agent.yaml',
   )
     .option('--defined', 'list all VM definitions of the cluster instead')
@@ -52,13 +54,21 @@ function addListCommand(vm: Command): void {
         '--all',
         'list every VM of the cluster, also stopped ones and those of dead hosts',
       ).conflicts('defined'),
+    )
+    .addOption(
+      new Option(
+        '--unmanaged',
+        "list only the unmanaged domains, which the other lists' JSON leaves out",
+      ).conflicts(['defined', 'all']),
     );
   addConnectionOptions(command).action(async (options: ListOptions) => {
     if (options.all) return listClusterVms(options);
     if (options.defined) return listDefinedVms(options);
-    const { status, migrations } = await withAgent(options, async (client) => ({
+    if (options.unmanaged) return listUnmanagedDomains(options);
+    const { status, migrations, unmanagedLines } = await withAgent(options, async (client) => ({
       status: await client.status(),
       migrations: await client.migrations(),
+      unmanagedLines: await unmanagedDomainLines(client, options),
     }));
     const { guests, owners, vmProblems } = status;
     const ownerOf = (name: string): VmOwner | null => owners.find(({ vm }) => vm === name) ?? null;
@@ -102,7 +112,7 @@ function addListCommand(vm: Command): void {
       .filter(({ vm }) => guests.some(({ name }) => name === vm))
       .map(({ text }) => text);
     const notes = [...problemLines, ...describeSlowDataPaths(guests)];
-    const table = [formatTable(header, rows), ...notes].join('\n');
+    const table = [formatTable(header, rows), ...notes, ...unmanagedLines].join('\n');
     printResult(options, document, withMigrationErrors(table, undecidedMigrations));
   });
 }

@@ -24,6 +24,7 @@ import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { VmFault } from '../../ports/vm-problems.ts';
 import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import type { RamBlock } from '../../ports/vmm/ram.ts';
+import { consoleUrlsOf } from '../../protocols/libvirt/consoles.ts';
 import { writesToStorage } from '../../protocols/libvirt/definition.ts';
 import { cookieText } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
@@ -80,6 +81,8 @@ export class DomainGuest implements Guest {
   readonly #serialWorkQueue: (() => void)[] = [];
   #isMigrating = false;
   #isKilled = false;
+  /** Null until `images` has read the XML. A console keeps its address for as long as its QEMU lives. */
+  #consoles: readonly string[] | null = null;
   #lastFault: VmFault | null = null;
   /** The domain's count at the start of the last `state`, if that found it running. */
   #stateChangeCountAtLastPoll: number | null = null;
@@ -123,6 +126,10 @@ export class DomainGuest implements Guest {
   get #isIdle(): boolean {
     const isInUse = this.#isMigrating || this.#isKilled || this.parking.isParked;
     return !isInUse && this.#serialWorkQueue.length === 0;
+  }
+
+  get consoles(): readonly string[] {
+    return this.#consoles ?? [];
   }
 
   get memory(): MemoryPath | null {
@@ -294,6 +301,11 @@ export class DomainGuest implements Guest {
     // libvirtd answers for a domain that is off too.
     const exitError = this.#domain.exitError();
     if (exitError !== null) throw exitError;
+    if (this.#consoles === null) {
+      this.#consoles = consoleUrlsOf(parseXml(xml));
+      // The VM's status is renewed only after a change.
+      if (this.#consoles.length > 0) this.#stateChangeCountAtLastPoll = null;
+    }
     const declared = this.#domain.record.sharedDisks ?? [];
     const source = `${JSON.stringify(declared)}${xml}`;
     if (this.#cachedImages?.source !== source)

@@ -7,6 +7,7 @@ import type {
   DomainOverlay,
   DomainSpec,
   DomainStartOptions,
+  ListedDomain,
   LocalDomain,
   LocalLibvirt,
 } from '../../ports/domains.ts';
@@ -14,6 +15,7 @@ import type { Guest } from '../../ports/hypervisor.ts';
 import type {
   DomainId,
   DomainState,
+  LIST_FILTERS,
   LibvirtConnection,
   LibvirtDaemon,
 } from '../../ports/libvirt/daemon.ts';
@@ -89,8 +91,31 @@ export class HostLibvirt implements LocalLibvirt {
     return !found.ok || found.value !== null;
   }
 
-  list(done: Completion<readonly DomainId[]>): void {
-    this.#run(done, (libvirt) => call<readonly DomainId[]>((next) => libvirt.list(next)));
+  list(done: Completion<readonly ListedDomain[]>): void {
+    this.#run(done, function* (libvirt) {
+      const all = yield* call<readonly DomainId[]>((next) => libvirt.list('all', next));
+      if (all.length === 0) return [];
+      const transient = yield* uuidsOf(libvirt, 'transient');
+      const paused = yield* uuidsOf(libvirt, 'paused');
+      const off = yield* uuidsOf(libvirt, 'off');
+      return all.map(({ name, uuid }): ListedDomain => {
+        const state = off.has(uuid) ? 'off' : paused.has(uuid) ? 'paused' : 'running';
+        return { name, uuid, state, ...(transient.has(uuid) && { isTransient: true }) };
+      });
+    });
+  }
+
+  requireSettled(name: string, done: Completion<void>): void {
+    this.#run(done, function* (libvirt) {
+      const domain = yield* lookup(libvirt, name);
+      if (domain === null) return;
+      const { state, pausedBy } = yield* call<DomainState>((next) => libvirt.state(domain, next));
+      const isBusy =
+        pausedBy === 'migration' ||
+        !(yield* call<boolean>((next) => libvirt.isPersistent(domain, next))) ||
+        (state !== 'off' && (yield* call<boolean>((next) => libvirt.hasJob(domain, next))));
+      if (isBusy) throw domainBusyError(name);
+    });
   }
 
   savesAtShutdown(): boolean {
@@ -313,6 +338,14 @@ function* keepWhatOnlyThisHostHas(
     yield* call<void>((done) => host.moveSavedMemoryAside(domain.name, done));
 }
 
+function* uuidsOf(
+  libvirt: LibvirtConnection,
+  filter: keyof typeof LIST_FILTERS,
+): Steps<ReadonlySet<string>> {
+  const domains = yield* call<readonly DomainId[]>((next) => libvirt.list(filter, next));
+  return new Set(domains.map(({ uuid }) => uuid));
+}
+
 function lookup(libvirt: LibvirtConnection, name: string): Steps<DomainId | null> {
   return call((next) => libvirt.lookup(name, next));
 }
@@ -327,6 +360,11 @@ function domainShutOffError(name: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the domain "${name}" is shut off`, {
     hint: 'Its log in /var/log/libvirt/qemu says why.',
   });
+}
+
+function domainBusyError(name: string): DwcpError {
+  const what = `libvirt is still starting, migrating or backing up "${name}"`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint: 'It is adopted once that has ended.' });
 }
 
 function domainNameConflictError(name: string): DwcpError {

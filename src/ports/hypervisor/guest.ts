@@ -67,6 +67,8 @@ export interface GuestParking {
 export interface VmmGuest {
   /** How a migration would send the RAM. Null until known. */
   readonly memory: MemoryPath | null;
+  /** Where its consoles listen, as URLs, as of the last `state`. */
+  readonly consoles: readonly string[];
   /** Nothing has happened to the VM since the last `state`. */
   readonly isUnchanged: boolean;
   /** The VM's current description, with the disks to copy. */
@@ -100,8 +102,6 @@ export interface VmmGuest {
 export interface GuestDetails {
   /** The size of the host's pages behind the RAM. Null if unknown. */
   readonly hostPageBytes: number | null;
-  /** Where its consoles listen, as URLs. */
-  readonly consoles: readonly string[];
   /** What the VM requires of a host. */
   readonly needs: GuestNeeds;
 }

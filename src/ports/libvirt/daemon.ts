@@ -70,6 +70,7 @@ export interface DomainState {
 export type ForeignJob = 'backup' | 'dump' | 'save' | 'snapshot' | 'save or snapshot';
 
 export const XML_FLAGS = { secrets: 1, inactive: 2, migratable: 8 } as const;
+export const LIST_FILTERS = { all: 0, off: 2, transient: 8, paused: 32 } as const;
 export const MIGRATE_FLAGS = {
   live: 1,
   undefineSource: 16,
@@ -103,7 +104,7 @@ export interface LifecycleEvent {
 export interface LibvirtConnection {
   /** Such as 9000000 for 9.0.0. */
   version(done: Completion<number>): void;
-  list(done: Completion<readonly DomainId[]>): void;
+  list(filter: keyof typeof LIST_FILTERS, done: Completion<readonly DomainId[]>): void;
   /** Null if there is no such domain. */
   lookup(name: string, done: Completion<DomainId | null>): void;
   /** Does not ask QEMU, so it also answers for a frozen one. A missing domain is `off`. */

@@ -2,7 +2,7 @@
  * The settings of the whole cluster, one row each. Any member can write to the log, so no row may
  * name a program, a fence device, a secret or an allow list.
  */
-import type { z } from 'zod';
+import { z } from 'zod';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import type { SettingValue } from '../../ports/settings.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
@@ -25,6 +25,26 @@ const row = <T extends SettingValue>(fields: SettingRow<T>): SettingRow<T> => fi
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;
+
+const SHARED_DIRECTORIES_MAX = 16;
+/** Absolute, below the root, and without `.` or `..` as a part. */
+const DIRECTORY_PATTERN = /^(?=.{2,255}$)(?:\/(?!\.{1,2}(?:\/|$))[^/\p{Cc}]+)+$/u;
+
+const splitList = (text: string): string[] => text.split(',').flatMap((each) => each.trim() || []);
+
+const directoryList = z
+  .string(
+    `up to ${SHARED_DIRECTORIES_MAX} full paths with commas between them, such as /srv/nfs,/dev/san`,
+  )
+  .overwrite((text) =>
+    [...new Set(splitList(text).map((each) => each.replace(/(?<=.)\/+$/, '')))].join(),
+  )
+  .refine((text) => {
+    const paths = splitList(text);
+    return (
+      paths.length <= SHARED_DIRECTORIES_MAX && paths.every((each) => DIRECTORY_PATTERN.test(each))
+    );
+  });
 
 export const SETTINGS = {
   'failover.leaseMs': row({
@@ -105,6 +125,18 @@ export const SETTINGS = {
     help: 'The limit for a migration that has none of its own, in bytes per second or as 100MiB/s; 0 is unlimited.',
     hostOption: 'migrationBandwidth',
   }),
+  'libvirt.adopt': row({
+    schema: flag,
+    default: false,
+    help: "Whether every host adopts libvirt's domains as they appear, except transient ones and those that were released.",
+    hostOption: null,
+  }),
+  'storage.shared': row({
+    schema: directoryList,
+    default: '',
+    help: "The directories that every host sees, with commas between them, in place of --shared-disk. It widens no host's allow list.",
+    hostOption: null,
+  }),
 };
 
 export type SettingKey = keyof typeof SETTINGS;
@@ -122,6 +154,10 @@ export const DEFAULT_SETTINGS = Object.fromEntries(
  */
 export function shortestLeaseMs(electionMs: number): number {
   return 5 * electionMs;
+}
+
+export function sharedDirectoriesOf(settings: SettingValues): readonly string[] {
+  return splitList(settings['storage.shared']);
 }
 
 export function isSettingKey(key: string): key is SettingKey {

@@ -7,14 +7,16 @@ import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
+  trustsPeers,
   type VmEffects,
 } from './procedure.ts';
 
-type Phase = 'catchingUp' | 'writing';
+type Phase = 'catchingUp' | 'exempting' | 'writing';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
-  catchingUp: ['writing', 'ended'],
+  catchingUp: ['exempting', 'writing', 'ended'],
+  exempting: ['writing', 'ended'],
   writing: ['ended'],
   ended: [],
 };
@@ -35,14 +37,15 @@ export class Define extends Procedure<Phase, void> {
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
-      case 'catchingUp': {
+      case 'catchingUp':
+      case 'exempting': {
         if (this.#spec === null && !knowledge.isDefined(vm)) return this.fail(undefinedVmError(vm));
-        if (
-          knowledge.domains.get(vm) !== null &&
-          (this.#spec !== null || knowledge.log().get(vm))
-        ) {
+        const uuid = knowledge.domains.get(vm)?.spec.uuid;
+        if (uuid !== undefined && (this.#spec !== null || knowledge.log().get(vm)))
           return this.fail(managedByLibvirtError(vm));
-        }
+        // libvirt may still have the domain, also on a host that is down.
+        if (uuid !== undefined && phase === 'catchingUp' && trustsPeers(knowledge))
+          return this.enter('exempting', { type: 'exemptDomain', uuid, name: vm });
         const put = { type: 'putDefinition', spec: this.#spec } as const;
         if (!this.#autostart) return this.enter('writing', put);
         const { format, upgrade } = knowledge.log();

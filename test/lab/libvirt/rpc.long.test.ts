@@ -29,7 +29,8 @@ test('the RPC client controls a real domain, and a migration job lasts while a h
     assert.equal(await ask((done) => libvirt.lookup('other', done)), null);
     const vm = { name: 'vm1', uuid: await host.virsh('domuuid', 'vm1') };
     await ask((done) => libvirt.watchLifecycle(vm, ({ event }) => events.push(event), done));
-    assert.deepEqual(await ask(libvirt.list), [vm]);
+    assert.deepEqual(await ask((done) => libvirt.list('all', done)), [vm]);
+    assert.deepEqual(await ask((done) => libvirt.list('transient', done)), []);
     await ask((done) => libvirt.setAutostart(vm, true, done));
     assert.equal(await ask((done) => libvirt.autostart(vm, done)), true);
     await ask((done) => libvirt.start(vm, done));

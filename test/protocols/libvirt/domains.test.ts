@@ -156,8 +156,8 @@ test("a leftover local definition replaces the cluster's only if the operator as
 test('releasing a running domain removes its definition before its ownership record', () => {
   const scene = sceneOf('a', 'a');
   scene.processes = ['d'];
-  const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE);
-  assert.deepEqual(release, ['catchUp', 'putDefinition', 'releaseGuest', 'ok']);
+  const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE, DONE);
+  assert.deepEqual(release, ['catchUp', 'exemptDomain', 'putDefinition', 'releaseGuest', 'ok']);
   assert.equal(steps(new Define('d', null, scene.known), BEGIN, DONE)[1], 'ERR_DWCP_GUEST_STATE');
 });
 
@@ -167,17 +167,18 @@ test('releasing a domain is retried once if a concurrent update changes its defi
     new ReleaseDomain('d', sceneOf('a', 'a').known),
     BEGIN,
     DONE,
+    DONE,
     lost,
     DONE,
     lost,
   );
-  assert.deepEqual(release.slice(2), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
+  assert.deepEqual(release.slice(3), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
 test("releasing a domain restores libvirt's autostart setting, unless its restored definition still awaits confirmation", () => {
   const scene = sceneOf('a');
   scene.domains.set('d', { spec: SPEC, autostart: true });
-  const last = () => steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE)[2];
+  const last = () => steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE)[3];
   assert.equal(last(), 'setAutostart');
   scene.log.documents.overwrite('vm/d', JSON.stringify({ unconfirmed: 'restored' }));
   assert.equal(last(), 'ok');

@@ -2,13 +2,17 @@
 
 import assert from 'node:assert/strict';
 import { writableDisksOfSpec } from '../../../src/actors/definitions/defined-disks.ts';
+import type { ReportedDomain } from '../../../src/ports/domains.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS } from '../../../src/protocols/settings/table.ts';
-import type { LoggedDomain } from '../../../src/protocols/vms/domains/knowledge.ts';
+import type {
+  DomainExemption,
+  LoggedDomain,
+} from '../../../src/protocols/vms/domains/knowledge.ts';
 import type {
   HostKnowledge,
   VmEffects,
@@ -45,6 +49,8 @@ export class Scene {
   /** The VMs of which a has a process. */
   processes: string[] = [];
   readonly domains: Map<string, LoggedDomain> = new Map();
+  readonly reports: Map<string, readonly ReportedDomain[]> = new Map();
+  readonly exemptions: Map<string, DomainExemption> = new Map();
   adopter: string | null = null;
   starting: string[] = [];
   readonly known: HostKnowledge = {
@@ -58,6 +64,9 @@ export class Scene {
       isStarting: (vm) => this.starting.includes(vm),
       abandonedLaunchEpoch: () => null,
       mayHaveQemu: () => true,
+      isOtherKindRunning: () => false,
+      reportOf: (host) => this.reports.get(host) ?? [],
+      exemptionOf: (uuid) => this.exemptions.get(uuid) ?? null,
     },
     log: () => this.log,
     group: () => {

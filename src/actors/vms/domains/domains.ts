@@ -43,6 +43,7 @@ import {
 } from '../../definitions/definition.ts';
 import { domainContentsOf, requiredStateOf } from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
+import { UnmanagedDomainDocuments } from './documents.ts';
 import { HookUuidList } from './hook-list.ts';
 
 export interface DomainDependencies extends KnowledgeDependencies {
@@ -66,6 +67,7 @@ const DONE_INPUT: VmInput = { type: 'done' };
 export class HostDomains {
   readonly domainKnowledge: DomainKnowledge;
   readonly hookUuidList: HookUuidList;
+  readonly documents: UnmanagedDomainDocuments;
   readonly #dependencies: DomainDependencies;
   readonly #startingDomains = new Map<string, { readonly wasAllowedByHook: boolean }>();
   readonly #indexCache = new WeakMap<object, DomainIndex>();
@@ -76,6 +78,7 @@ export class HostDomains {
       dependencies.ports.domains?.hook,
       () => absentHosts(dependencies.applied.machine).length > 0,
     );
+    this.documents = new UnmanagedDomainDocuments(dependencies);
     this.domainKnowledge = {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
       get: (vm) => domainFromDefinition(dependencies.definitions.get(vm)),
@@ -85,6 +88,12 @@ export class HostDomains {
       isStarting: (vm) => this.#startingDomains.has(vm),
       abandonedLaunchEpoch: (vm) => dependencies.adoption.abandonedLaunchEpoch(vm),
       mayHaveQemu: (vm) => dependencies.ports.domains?.mayBeRunning(vm) === true,
+      isOtherKindRunning: (vm) => {
+        const guest = dependencies.view.guests.get(vm);
+        return guest !== undefined && !guest.isDomain;
+      },
+      reportOf: (host) => this.documents.reportOf(host),
+      exemptionOf: (uuid) => this.documents.exemptionOf(uuid),
     };
   }
 
@@ -179,9 +188,12 @@ export class HostDomains {
     const { ownership, definitions } = this.#dependencies;
     const facts = outcomeOf(() => vmFactsOfSpec(vm, spec));
     if (!facts.ok) return null;
+    const owner = ownership.get(vm)?.owner ?? null;
+    const lastHost = owner === null && this.homeHostOf(vm, spec);
     return {
       vm,
-      owner: ownership.get(vm)?.owner ?? null,
+      owner,
+      ...(lastHost && { lastHost }),
       memoryBytes: facts.value.memoryBytes,
       autostart,
       ...(definitions.get(vm)?.unconfirmed && { isUnconfirmed: true }),
@@ -268,6 +280,10 @@ export class HostDomains {
     switch (action.type) {
       case 'readDomain':
         return this.#read(vm, answer);
+      case 'requireSettledDomain':
+        return this.#withLibvirt(done, (libvirt) => libvirt.requireSettled(vm, done));
+      case 'exemptDomain':
+        return this.documents.putExemption(action.uuid, action, done);
       case 'defineDomain':
         return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
       case 'undefineDomain':

@@ -1,5 +1,5 @@
 /**
- * The actor that answers libvirt's hook, and looks at the managed domains in turn. It polls,
+ * The actor that answers libvirt's hook, and looks at this host's managed domains in turn. It polls,
  * because libvirt sends no event for a snapshot or a change of autostart.
  */
 
@@ -9,6 +9,7 @@ import {
   UNDECIDED_CODE,
 } from '../../../ports/domains.ts';
 import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
+import { isOwnDomain } from '../../../protocols/vms/domains/discovery.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
@@ -33,21 +34,13 @@ type DomainWatchMessage =
   | { readonly type: 'readAhead' }
   | { readonly type: 'planRound' }
   | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
-  | {
-      readonly type: 'reconciled';
-      readonly vm: string;
-      /** The state of the log for which a domain of another host needs no second look. */
-      readonly remoteStateFingerprint: string | null;
-      readonly outcome: Outcome<void>;
-    };
+  | { readonly type: 'reconciled'; readonly vm: string; readonly outcome: Outcome<void> };
 
 type Context = ActorContext<DomainWatchMessage>;
 
 const DOMAIN_POLL_INTERVAL_US = 1_000_000;
 /** Bounds the load on libvirtd. A host with more domains sees an edit a few seconds later. */
 const CONCURRENT_CHECKS_MAX = 8;
-/** So that a round of this host's domains does not wait for thousands of other hosts' domains. */
-const REMOTE_DOMAINS_PER_ROUND_MAX = 64;
 
 export function domainWatchActor(
   dependencies: WatchDependencies,
@@ -65,15 +58,12 @@ class DomainWatcher {
   readonly stopServingHook: () => void;
   readonly #dependencies: WatchDependencies;
   readonly #reconcilingVms = new Set<string>();
-  readonly #reconciledFingerprintByVm = new Map<string, string>();
   /** The last problem of each domain, and of the hook under the empty name. */
   readonly #lastProblemByVm = new Map<
     string,
     { readonly message: string; readonly count: number }
   >();
   #vmsLeftInRound: string[] = [];
-  /** The other hosts' domains that are due, and wait for a later round. */
-  #remoteDomainBacklog: string[] = [];
   #roundPlanningWork: InterruptibleWork<void> | null = null;
   #xmlParsingWork: InterruptibleWork<void> | null = null;
   #reservationWork: InterruptibleWork<{ vm: string; disks: string[] }[]> | null = null;
@@ -101,10 +91,6 @@ class DomainWatcher {
     if (message.type === 'planRound') return this.#continueRoundPlanning(context);
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
-    // An aborted migration leaves the log as it was, but may leave a definition here.
-    if (message.remoteStateFingerprint === null) this.#reconciledFingerprintByVm.delete(message.vm);
-    else if (message.outcome.ok)
-      this.#reconciledFingerprintByVm.set(message.vm, message.remoteStateFingerprint);
     this.#report(message.vm, message.outcome, context);
   }
 
@@ -172,10 +158,7 @@ class DomainWatcher {
       0,
       CONCURRENT_CHECKS_MAX - this.#reconcilingVms.size,
     )) {
-      const remoteStateFingerprint = this.#remoteStateFingerprintOf(vm);
-      const done = context.completion<void>((outcome) => {
-        return { type: 'reconciled', vm, remoteStateFingerprint, outcome };
-      });
+      const done = context.completion<void>((outcome) => ({ type: 'reconciled', vm, outcome }));
       this.#reconcilingVms.add(vm);
       context.effect(() => run(new ReconcileDomain(vm, knowledge), done));
     }
@@ -188,35 +171,14 @@ class DomainWatcher {
   }
 
   *#planRound(vms: readonly string[]): InterruptibleWork<void> {
-    const defined = new Set(['', ...vms]);
-    for (const table of [this.#reconciledFingerprintByVm, this.#lastProblemByVm]) {
-      for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
-    }
-    const remoteVms = new Set<string>();
-    const dueVms: string[] = [];
+    const ownVms = new Set<string>();
     for (const vm of vms) {
       yield;
-      const state = this.#remoteStateFingerprintOf(vm);
-      if (this.#reconcilingVms.has(vm) || this.#reconciledFingerprintByVm.get(vm) === state)
-        continue;
-      if (state !== null) remoteVms.add(vm);
-      dueVms.push(vm);
+      if (isOwnDomain(vm, this.#dependencies.knowledge)) ownVms.add(vm);
     }
-    const waiting = this.#remoteDomainBacklog.filter((vm) => remoteVms.has(vm));
-    this.#remoteDomainBacklog = [...new Set([...waiting, ...remoteVms])];
-    const batch = new Set(this.#remoteDomainBacklog.splice(0, REMOTE_DOMAINS_PER_ROUND_MAX));
-    this.#vmsLeftInRound = dueVms.filter((vm) => !remoteVms.has(vm) || batch.has(vm));
-  }
-
-  /** Null while this host has a part in the domain. */
-  #remoteStateFingerprintOf(vm: string): string | null {
-    const { ownership, domains, knowledge } = this.#dependencies;
-    const spec = domains.domainKnowledge.get(vm)?.spec;
-    const home = spec && domains.homeHostOf(vm, spec);
-    const entry = ownership.get(vm);
-    const isHere = [home, entry?.owner].includes(knowledge.self) || knowledge.hasProcess(vm);
-    if (isHere || entry?.migration || knowledge.isMigrating(vm)) return null;
-    return `${home} ${ownership.history(vm)?.lastEpoch}`;
+    for (const vm of this.#lastProblemByVm.keys())
+      if (vm !== '' && !ownVms.has(vm)) this.#lastProblemByVm.delete(vm);
+    this.#vmsLeftInRound = [...ownVms].filter((vm) => !this.#reconcilingVms.has(vm));
   }
 
   /** Warns once, at the second look: the first may have met a domain that was just being killed. */

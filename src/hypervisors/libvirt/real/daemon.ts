@@ -2,13 +2,14 @@
 
 import { existsSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import type {
-  DomainId,
-  DomainState,
-  LibvirtConnection,
-  LibvirtDaemon,
-  LifecycleEvent,
-  MigrationPhaseInput,
+import {
+  type DomainId,
+  type DomainState,
+  LIST_FILTERS,
+  type LibvirtConnection,
+  type LibvirtDaemon,
+  type LifecycleEvent,
+  type MigrationPhaseInput,
 } from '../../../ports/libvirt/daemon.ts';
 import type { ExceededThreshold } from '../../../ports/write-watch.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
@@ -185,8 +186,10 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
   return {
     ...snapshotCalls(channel, REMOTE_RPC_PROGRAM),
     version: (done) => ask(done, 'version', [], (reply) => reply.long()),
-    list: (done) =>
-      ask(done, 'list', [int(1), NO_FLAGS], (reply) => reply.list(() => reply.domain())),
+    list: (filter, done) =>
+      ask(done, 'list', [int(1), int(LIST_FILTERS[filter])], (reply) =>
+        reply.list(() => reply.domain()),
+      ),
     lookup: (name, done) =>
       ask(done, 'lookup', [text(name)], readDomain, { [LIBVIRT_ERROR_CODES.noDomain]: null }),
     state: (id, done) =>

@@ -8,6 +8,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { definitionChecksum, unsharedWritableFiles } from '../../libvirt/definition.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
+import { sharedDirectoriesOf } from '../../settings/table.ts';
 import {
   type AdoptedCopy,
   type HostKnowledge,
@@ -17,10 +18,11 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
-import { homeHostOf, type LoggedDomain } from './knowledge.ts';
+import { homeHostOf, isExempt, type LoggedDomain, sharedDisksWithSetting } from './knowledge.ts';
 
 type Phase =
   | 'catchingUp'
+  | 'settling'
   | 'finding'
   | 'surveying'
   | 'guarding'
@@ -31,7 +33,8 @@ type Phase =
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp', 'ended'],
-  catchingUp: ['finding', 'ended'],
+  catchingUp: ['settling', 'finding', 'ended'],
+  settling: ['finding', 'ended'],
   finding: ['surveying', 'findingWriters', 'writing', 'ended'],
   surveying: ['guarding', 'ended'],
   guarding: ['reading', 'ended'],
@@ -42,13 +45,18 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
   ended: [],
 };
 
+interface AdoptionOptions extends DomainOptions {
+  /** The setting `libvirt.adopt` asks for it, and no operator. */
+  readonly isAutomatic?: boolean;
+}
+
 export class AdoptDomain extends Procedure<Phase, void> {
-  readonly #options: DomainOptions;
+  readonly #options: AdoptionOptions;
   #localDomain: LocalDomain | null = null;
   /** Of the VM's history before the domain is attached, which the adoption may overrule. */
   #historyRevision = 0;
 
-  constructor(options: DomainOptions, knowledge: HostKnowledge) {
+  constructor(options: AdoptionOptions, knowledge: HostKnowledge) {
     super(options.name, knowledge, TRANSITIONS);
     this.#options = options;
   }
@@ -59,6 +67,9 @@ export class AdoptDomain extends Procedure<Phase, void> {
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
         if (!trustsPeers(this.knowledge)) return this.fail(pbftUnsupportedError());
+        if (!this.#options.isAutomatic) return this.enter('finding', { type: 'readDomain' });
+        return this.enter('settling', { type: 'requireSettledDomain' });
+      case 'settling':
         return this.enter('finding', { type: 'readDomain' });
       case 'finding':
       case 'reading':
@@ -85,6 +96,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
   #onDomainRead(local: LocalDomain | null, isGuarded: boolean): VmEffects<void> {
     const { vm, knowledge } = this;
     if (local === null) return this.fail(noSuchDomainError(vm, knowledge.self));
+    if (this.#options.isAutomatic && !this.#isStillWanted(local)) return this.succeed();
     const refusal = this.#conflictRefusal(local);
     if (refusal !== null) return this.fail(refusal);
     const isSame = local.uuid === this.#localDomain?.uuid;
@@ -100,6 +112,13 @@ export class AdoptDomain extends Procedure<Phase, void> {
       return this.enter('writing', { type: 'putDomain', domain });
     }
     return this.enter('findingWriters', { type: 'findOtherWriters', spec: domain.spec });
+  }
+
+  /** The adoption was decided on a log that may have lagged, and an operator may have acted since. */
+  #isStillWanted({ uuid }: LocalDomain): boolean {
+    const { domains, settings } = this.knowledge;
+    const isNew = domains.vmOfUuid(uuid) === null && !isExempt({ name: this.vm, uuid }, domains);
+    return isNew && settings()['libvirt.adopt'];
   }
 
   /** A host that misses the adoption would start its own old copy at its next boot. */
@@ -135,7 +154,8 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const { vm, knowledge } = this;
     const loggedDefinition = this.knowledge.domains.get(vm)?.spec;
     const conflictingVm =
-      knowledge.isDefined(vm) && loggedDefinition?.uuid !== uuid
+      (knowledge.isDefined(vm) || knowledge.domains.isOtherKindRunning(vm)) &&
+      loggedDefinition?.uuid !== uuid
         ? vm
         : this.knowledge.domains.vmOfUuid(uuid);
     if (conflictingVm !== null && loggedDefinition?.uuid !== uuid) {
@@ -165,7 +185,9 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const options = this.#options;
     const previousDomain = this.knowledge.domains.get(this.vm);
     const { lastEpoch: epoch = 0 } = this.knowledge.log().histories.get(this.vm) ?? {};
-    const sharedDisks = options.sharedDisks ?? previousDomain?.spec.sharedDisks ?? [];
+    const declared = options.sharedDisks
+      ? { sharedDisks: options.sharedDisks }
+      : (previousDomain?.spec ?? { sharedDisks: [] });
     const currentAt =
       previousDomain === null || options.disksAreCurrent
         ? this.#historyRevision
@@ -176,7 +198,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
         kind: 'libvirt',
         uuid,
         xml,
-        sharedDisks,
+        ...sharedDisksWithSetting(declared, sharedDirectoriesOf(this.knowledge.settings())),
         host,
         epoch,
         isSaved,
@@ -188,11 +210,12 @@ export class AdoptDomain extends Procedure<Phase, void> {
   }
 }
 
-type ReleasePhase = 'catchingUp' | 'removing' | 'releasing' | 'restoring';
+type ReleasePhase = 'catchingUp' | 'exempting' | 'removing' | 'releasing' | 'restoring';
 
 const RELEASE_TRANSITIONS: ProcedureTransitions<ReleasePhase> = {
   new: ['catchingUp'],
-  catchingUp: ['removing', 'ended'],
+  catchingUp: ['exempting', 'removing', 'ended'],
+  exempting: ['removing', 'ended'],
   removing: ['catchingUp', 'releasing', 'restoring', 'ended'],
   releasing: ['restoring', 'ended'],
   restoring: ['ended'],
@@ -217,7 +240,7 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
 
   protected advance(phase: ReleasePhase | 'new'): VmEffects<void> {
     if (phase === 'new') return this.enter('catchingUp', { type: 'catchUp' });
-    if (phase === 'catchingUp') return this.#remove();
+    if (phase === 'catchingUp' || phase === 'exempting') return this.#remove();
     if (phase === 'removing' && this.knowledge.hasProcess(this.vm)) {
       return this.enter('releasing', { type: 'releaseGuest' });
     }
@@ -240,6 +263,10 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
       const hint = `Release it on ${host ?? 'the host where it last ran'}.`;
       const what = `the domain "${vm}" is not on "${knowledge.self}"`;
       return this.fail(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
+    }
+    if (this.phase === 'catchingUp' && this.#removalAttempts === 0 && trustsPeers(knowledge)) {
+      const { uuid } = loggedDefinition.spec;
+      return this.enter('exempting', { type: 'exemptDomain', uuid, name: null });
     }
     // libvirt would start it at the next boot, although nobody has confirmed its disks.
     this.#autostart =

@@ -1,10 +1,17 @@
 /** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
-import type { DomainSpec, LocalDomain } from '../../../ports/domains.ts';
+import type { DomainSpec, LocalDomain, ReportedDomain } from '../../../ports/domains.ts';
+import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 
 export interface LoggedDomain {
   readonly spec: DomainSpec;
   readonly autostart: boolean;
+}
+
+/** Keeps `libvirt.adopt` from taking back a domain that an operator has taken out of the cluster. */
+export interface DomainExemption {
+  /** Null for any name. A VM that was undefined may come back under another, as after a rename. */
+  readonly name: string | null;
 }
 
 export interface DomainKnowledge {
@@ -22,11 +29,17 @@ export interface DomainKnowledge {
   readonly abandonedLaunchEpoch: (vm: string) => number | null;
   /** False if the domain has no QEMU here right now, even if libvirt lists it as active. */
   readonly mayHaveQemu: (vm: string) => boolean;
+  /** This host runs a VM of that name which is no domain. */
+  readonly isOtherKindRunning: (vm: string) => boolean;
+  readonly reportOf: (host: string) => readonly ReportedDomain[];
+  readonly exemptionOf: (uuid: string) => DomainExemption | null;
 }
 
 export type DomainAction =
   /** Reads the domain from this host's libvirt. Answered by `domainRead`. */
   | { readonly type: 'readDomain' }
+  | { readonly type: 'requireSettledDomain' }
+  | ({ readonly type: 'exemptDomain'; readonly uuid: string } & DomainExemption)
   | { readonly type: 'defineDomain'; readonly xml: string }
   | { readonly type: 'undefineDomain'; readonly spec: DomainSpec }
   | { readonly type: 'setAutostart'; readonly autostart: boolean }
@@ -67,3 +80,20 @@ export function homeHostOf({ host, epoch }: DomainSpec, history: VmHistory | nul
   const local = history.images.find((image) => image.drive !== null && image.host !== null);
   return history.unreportedOn === null ? (local?.host ?? null) : null;
 }
+
+export function isExempt({ name, uuid }: DomainId, domains: DomainKnowledge): boolean {
+  const exemption = domains.exemptionOf(uuid);
+  return exemption !== null && (exemption.name ?? name) === name;
+}
+
+/** The domain's own declarations, and the directories that `storage.shared` has now. */
+export function sharedDisksWithSetting(
+  { sharedDisks, sharedBySetting = [] }: SharedDisks,
+  directories: readonly string[],
+): SharedDisks {
+  const own = sharedDisks.filter((path) => !sharedBySetting.includes(path));
+  const added = directories.filter((path) => !own.includes(path));
+  return { sharedDisks: [...own, ...added], sharedBySetting: added.length > 0 ? added : undefined };
+}
+
+type SharedDisks = Pick<DomainSpec, 'sharedDisks' | 'sharedBySetting'>;

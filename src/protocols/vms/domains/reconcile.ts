@@ -11,6 +11,7 @@ import { shell } from '../../../util/shell.ts';
 import { withPersistentTpmXml } from '../../libvirt/definition.ts';
 import { withMovedNvramDeclared } from '../../libvirt/shared-nvram.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
+import { sharedDirectoriesOf } from '../../settings/table.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -21,7 +22,8 @@ import {
   type VmInput,
 } from '../procedure.ts';
 import { replacedDomainError } from './boot.ts';
-import { type DomainAction, homeHostOf } from './knowledge.ts';
+import { isOwnDomain } from './discovery.ts';
+import { type DomainAction, homeHostOf, sharedDisksWithSetting } from './knowledge.ts';
 
 type Phase = 'reading' | 'catchingUp' | 'fixing';
 
@@ -115,10 +117,13 @@ export class ReconcileDomain extends Procedure<Phase, void> {
   }
 
   #fixFor(local: LocalDomain): DomainAction | DwcpError | null {
-    const { vm, knowledge } = this;
+    const { knowledge } = this;
     const { self } = knowledge;
-    const logged = this.knowledge.domains.get(vm);
-    if (logged?.spec.uuid !== local.uuid || this.knowledge.domains.isStarting(vm)) return null;
+    // A definition that stayed behind may have the name that the VM had before a rename.
+    const vm = knowledge.domains.vmOfUuid(local.uuid) ?? this.vm;
+    const logged = knowledge.domains.get(vm);
+    if (logged?.spec.uuid !== local.uuid || knowledge.domains.isStarting(vm)) return null;
+    if (vm !== this.vm && (local.isActive || isOwnDomain(vm, knowledge))) return null;
     // The log may be wrong about where this domain belongs.
     if (unconfirmedStartError(vm, knowledge.log()) !== null) return null;
     const { spec } = logged;
@@ -146,7 +151,10 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
     if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return notSyncedUnderPbftError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
-    const sharedDisks = withMovedNvramDeclared(spec.sharedDisks, firmwareState ?? []);
+    const { sharedDisks, sharedBySetting } = sharedDisksWithSetting(
+      { ...spec, sharedDisks: withMovedNvramDeclared(spec.sharedDisks, firmwareState ?? []) },
+      sharedDirectoriesOf(knowledge.settings()),
+    );
     const hasSameFiles =
       JSON.stringify([unusedOverlays, firmwareState ?? [], sharedDisks]) ===
       JSON.stringify([spec.unusedOverlays ?? [], spec.firmwareState ?? [], spec.sharedDisks]);
@@ -155,7 +163,7 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       trustsPeers(knowledge)
     ) {
       const epoch = history?.lastEpoch ?? 0;
-      const files = { firmwareState, unusedOverlays, sharedDisks };
+      const files = { firmwareState, unusedOverlays, sharedDisks, sharedBySetting };
       const current = { ...spec, ...files, xml, isSaved, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };
     }

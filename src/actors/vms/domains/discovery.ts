@@ -1,0 +1,121 @@
+/** The actor that lists this host's libvirt for `DomainDiscovery`, and keeps its report in the log. */
+
+import type { ListedDomain, LocalLibvirt, ReportedDomain } from '../../../ports/domains.ts';
+import { AdoptDomain } from '../../../protocols/vms/domains/adopt.ts';
+import type {
+  DiscoveryEffect,
+  DiscoveryInput,
+  DomainDiscovery,
+} from '../../../protocols/vms/domains/discovery.ts';
+import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
+import { trustsPeers } from '../../../protocols/vms/procedure.ts';
+import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
+import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
+import { runSlice } from '../../../util/slices.ts';
+import { receive } from '../../host/receive.ts';
+import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { WatchDependencies } from './watch.ts';
+
+type Message =
+  | { readonly type: 'poll' | 'reported' }
+  | { readonly type: 'listed'; readonly outcome: Outcome<readonly ListedDomain[]> }
+  | { readonly type: 'ended'; readonly key: string; readonly outcome: Outcome<void> };
+
+type Context = ActorContext<Message>;
+
+interface DiscoveryDependencies extends Omit<WatchDependencies, 'writers'> {
+  readonly core: DomainDiscovery;
+}
+
+const LIST_INTERVAL_US = 2_000_000;
+
+export function domainDiscoveryActor(
+  dependencies: DiscoveryDependencies,
+): SpawnOptions<DiscoveryActor, Message> {
+  return {
+    name: 'domain-discovery',
+    mailboxLimit: 16,
+    initialState: (context) => new DiscoveryActor(dependencies, context),
+    behavior: receive,
+  };
+}
+
+class DiscoveryActor {
+  readonly #dependencies: DiscoveryDependencies;
+  #isReporting = false;
+
+  constructor(dependencies: DiscoveryDependencies, context: Context) {
+    this.#dependencies = dependencies;
+    schedulePoll(context);
+  }
+
+  receive(message: Message, context: Context): void {
+    const nowUs = context.nowUs();
+    switch (message.type) {
+      case 'poll':
+        return this.#list(context);
+      case 'listed':
+        schedulePoll(context);
+        if (!message.outcome.ok) return;
+        return this.#step({ type: 'listed', domains: message.outcome.value, nowUs }, context);
+      case 'ended':
+        return this.#step({ ...message, nowUs }, context);
+      case 'reported':
+        this.#isReporting = false;
+    }
+  }
+
+  #list(context: Context): void {
+    const { ownership, domains, libvirt } = this.#dependencies;
+    // Until then a managed domain would look new.
+    if (ownership.hasCaughtUp?.() === false || !runSlice(context, domains.parseDefinitions()).done)
+      return schedulePoll(context);
+    const done = context.completion<readonly ListedDomain[]>((outcome) => {
+      return { type: 'listed', outcome };
+    });
+    context.effect(() => (libvirt.isPresent() ? libvirt.list(done) : listRunning(libvirt, done)));
+  }
+
+  #step(input: DiscoveryInput, context: Context): void {
+    for (const effect of this.#dependencies.core.step(input)) this.#perform(effect, context);
+  }
+
+  #perform(effect: DiscoveryEffect, context: Context): void {
+    const { knowledge, run, warn } = this.#dependencies;
+    if (effect.type === 'report') return this.#report(effect.domains, context);
+    const { name } = effect;
+    if (effect.type === 'warn')
+      return context.effect(() =>
+        warn({ vm: name, hint: effect.error.hint }, effect.error.message),
+      );
+    const procedure =
+      effect.type === 'adopt'
+        ? new AdoptDomain({ name, isAutomatic: true }, knowledge)
+        : new ReconcileDomain(name, knowledge);
+    const done = context.completion<void>((outcome) => {
+      return { type: 'ended', key: effect.key, outcome };
+    });
+    context.effect(() => run(procedure, done));
+  }
+
+  /** A write that fails is repeated after the next listing. */
+  #report(report: readonly ReportedDomain[], context: Context): void {
+    const { knowledge, domains } = this.#dependencies;
+    if (this.#isReporting || !trustsPeers(knowledge)) return;
+    this.#isReporting = true;
+    const done = context.completion<void>(() => ({ type: 'reported' }));
+    context.effect(() => domains.documents.putReport(report, done));
+  }
+}
+
+/** Domains outlive a stopped libvirtd. */
+function listRunning(libvirt: LocalLibvirt, done: Completion<readonly ListedDomain[]>): void {
+  libvirt.activeDomains((active) => {
+    if (!active.ok) return done(active);
+    done(succeeded(active.value.map(({ name, uuid }) => ({ name, uuid, state: 'running' }))));
+  });
+}
+
+function schedulePoll(context: Context): void {
+  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), LIST_INTERVAL_US), { type: 'poll' });
+}
