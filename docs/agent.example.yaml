@@ -120,6 +120,7 @@ libvirt:
   allow:
     paths: []
     servers: []
+    subnets: []
     trustedFiles: []
     features: []
     unchecked: []

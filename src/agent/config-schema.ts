@@ -24,6 +24,7 @@ import {
   DEFAULT_DIRECT_UNDER_KVM,
   DEFAULT_NETWORK,
 } from '../ports/vmm/host.ts';
+import { subnetSchema } from '../protocols/libvirt/allow/subnets.ts';
 import { address, byteAmount, flag, keyword, nodeId, path } from '../util/input/schemas.ts';
 import { WEB_UI_ACTIONS } from './web-ui/actions.ts';
 
@@ -240,6 +241,7 @@ export const agentConfigSchema = z.strictObject({
         .strictObject({
           paths: z.array(absolutePath).max(1000).default([]),
           servers: z.array(z.string().min(1)).max(100).default([]),
+          subnets: z.array(subnetSchema).max(1000).default([]),
           trustedFiles: z.array(absolutePath).max(100).default([]),
           features: z.array(z.enum(LIBVIRT_FEATURES)).max(100).default([]),
           unchecked: z.array(z.string().min(1)).max(100).default([]),

@@ -185,7 +185,7 @@ export interface LocalLibvirt {
   /** False only if the domain certainly has no QEMU here. It does not ask libvirtd. */
   mayBeRunning(name: string): boolean;
   list(done: Completion<readonly ListedDomain[]>): void;
-  /** Fails with `ERR_DWCP_TIMEOUT` while the domain is transient, starts, migrates or has another job. */
+  /** Fails with `ERR_DWCP_GUEST_BUSY` while the domain is transient, starts, migrates or has another job. */
   requireSettled(name: string, done: Completion<void>): void;
   /** The domains that have a QEMU. It does not call libvirt's daemon, which may be stopped or waiting for the hook. */
   activeDomains(done: Completion<readonly ActiveDomain[]>): void;

@@ -131,6 +131,29 @@ test('refused XML is accepted once the libvirt.allow setting that the refusal na
   check(devices(ceph), { servers: ['ceph*'] });
 });
 
+test('a routed tap may set only addresses and routes within libvirt.allow.subnets', () => {
+  const tap = (settings: string, type = 'ethernet'): string =>
+    devices(`<interface type='${type}'><source>${settings}</source></interface>`);
+  const allow = { subnets: ['203.0.113.0/24', '2001:db8::/48'] };
+  const routed = tap(`<ip address='203.0.113.1' prefix='32' peer='203.0.113.9'/>
+    <ip address='2001:DB8:0:1::1' prefix='64'/><route address='203.0.113.128' prefix='25' gateway='203.0.113.9'/>`);
+  assert.throws(() => check(routed), { hint: /"203.0.113.1\/32" to libvirt.allow.subnets/ });
+  check(routed, allow);
+  for (const body of [
+    tap(`<ip address='203.0.113.1' prefix='23'/>`),
+    tap(`<ip address='203.0.113.1' prefix='024'/>`),
+    tap(`<ip address='203.0.113.1'/>`),
+    tap(`<ip address='203.0.113.1' prefix='32' peer='192.0.2.1'/>`),
+    tap(`<ip address='2001:db8:1::1' prefix='64'/>`),
+    tap(`<ip address='cb00:7100::1' prefix='64'/>`),
+    tap(`<route address='0.0.0.0' prefix='0' gateway='203.0.113.9'/>`),
+    tap(`<route address='203.0.113.0' prefix='24' netmask='255.0.0.0'/>`),
+    tap(`<ip address='203.0.113.1' prefix='32'/>`, 'network'),
+  ]) {
+    assert.throws(() => check(body, allow), { code: 'ERR_DWCP_UNSUPPORTED' }, body);
+  }
+});
+
 test('symlinks and qcow2 headers cannot point outside the allowed directories', async () => {
   symlinkSync(SECRET, join(images, 'link'));
   await assert.rejects(checkFiles(disk(join(images, 'link'))), /by the link/);

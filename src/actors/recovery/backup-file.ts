@@ -14,6 +14,7 @@ import { DEFINITION_DOCUMENT_KIND } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import { vmNameSchema } from '../schemas.ts';
 import { SETTING_DOCUMENT_KIND } from '../settings/settings.ts';
+import { EXEMPTION_KIND, type StoredExemption } from '../vms/domains/documents.ts';
 import { VOLUME_DOCUMENT_KIND } from '../volumes/registry.ts';
 import { parseJsonParts, stringifyInParts } from './json-parts.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
@@ -27,6 +28,8 @@ export interface BackupContent {
   readonly documents?: readonly SavedDocument[] | undefined;
   /** By key. Absent if the cluster had none. */
   readonly settings?: Readonly<Record<string, SettingValue>> | undefined;
+  /** The domains that `libvirt.adopt` leaves alone, by UUID. Absent if there were none. */
+  readonly exemptions?: Readonly<Record<string, StoredExemption>> | undefined;
 }
 
 /** 0.3.0 refuses this format, instead of dropping what guards a start. */
@@ -48,6 +51,7 @@ const backupContentSchema = z.object({
   vms: z.array(z.unknown()),
   documents: documentsSchema.optional(),
   settings: z.record(z.string(), SETTING_DOCUMENT_KIND.schema).optional(),
+  exemptions: z.record(z.guid(), EXEMPTION_KIND.schema).optional(),
 });
 const backupFileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
 

@@ -17,6 +17,7 @@ import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import { olderHostsRefusal, SETTING_DOCUMENT_KIND } from '../settings/settings.ts';
+import { EXEMPTION_KIND } from '../vms/domains/documents.ts';
 import { VOLUME_DOCUMENT_KIND } from '../volumes/registry.ts';
 import {
   type BackupCodecDependencies,
@@ -111,6 +112,11 @@ export class Backups {
         writes.push((next) => volumes.put(vm, vmVolumes, next, 'restore'));
       const unconfirmedDefinition = { ...definition, unconfirmed: 'restored' } as const;
       writes.push((next) => this.#putIfAbsent(vm, unconfirmedDefinition, next));
+    }
+    const exemptions = new Shelf(this.#dependencies, EXEMPTION_KIND);
+    for (const [uuid, exemption] of Object.entries(saved.exemptions ?? {})) {
+      if (exemptions.document(uuid) === undefined)
+        writes.push((next) => exemptions.put(uuid, exemption, next, 'restore'));
     }
     const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
     if (error !== null && !NON_FATAL_RESTORE_ERROR_CODES.has(error.code)) throw error;
@@ -237,11 +243,13 @@ export class Backups {
     );
     const storedSettings = new Shelf(dependencies, SETTING_DOCUMENT_KIND).all();
     const settings = validSettings((key) => storedSettings.get(key));
+    const exemptions = new Shelf(dependencies, EXEMPTION_KIND).all();
     const saved = {
       cluster: machine.upgrade.identity ?? '',
       takenAtMs: wallMs(),
       vms,
       ...(Object.keys(settings).length > 0 && { settings }),
+      ...(exemptions.size > 0 && { exemptions: Object.fromEntries(exemptions) }),
     };
     const documents = savedDocuments(machine.collections.byKey);
     const hasDocuments = documents.length > 0;

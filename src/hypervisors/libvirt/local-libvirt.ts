@@ -364,7 +364,7 @@ function domainShutOffError(name: string): DwcpError {
 
 function domainBusyError(name: string): DwcpError {
   const what = `libvirt is still starting, migrating or backing up "${name}"`;
-  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint: 'It is adopted once that has ended.' });
+  return new DwcpError('ERR_DWCP_GUEST_BUSY', what, { hint: 'It is adopted once that has ended.' });
 }
 
 function domainNameConflictError(name: string): DwcpError {

@@ -26,6 +26,8 @@ export interface LibvirtAllowed {
   readonly paths?: readonly string[] | undefined;
   /** The servers of network disks. A final `*` matches any ending. */
   readonly servers?: readonly string[] | undefined;
+  /** The addresses and routes that a routed tap may set on this host, such as `203.0.113.0/24`. */
+  readonly subnets?: readonly string[] | undefined;
   /** Emulators, interface scripts and Ceph configuration files. No other host may be able to write them. */
   readonly trustedFiles?: readonly string[] | undefined;
   /** Kinds of devices that reach beyond the VM. */

@@ -46,7 +46,7 @@ class Discovery {
 
 test('a refused adoption is repeated ever more rarely, but one that only had to wait every few seconds', () => {
   assert.deepEqual(new Discovery().attempts(DOMAIN, 200), [2, 8, 28, 108]);
-  assert.deepEqual(new Discovery().attempts(DOMAIN, 20, 'ERR_DWCP_TIMEOUT'), [2, 8, 14, 20]);
+  assert.deepEqual(new Discovery().attempts(DOMAIN, 20, 'ERR_DWCP_GUEST_BUSY'), [2, 8, 14, 20]);
 });
 
 test('no adoption is tried of a domain that is transient, badly named, or runs on another host', () => {

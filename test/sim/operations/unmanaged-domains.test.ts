@@ -87,13 +87,14 @@ it('of two domains with one name neither is adopted, until one is renamed', () =
 it('a released domain stays unmanaged, also after a restart of its agent', () => {
   play(function* (scene) {
     const { op } = scene;
-    const host = op.hostOf('db') ?? assert.fail();
-    op.site.copies.vmsOutside.add('db');
-    assert.ok((yield* op.run(host, { type: 'release', vm: 'db' })).ok);
+    const host = scene.host(1);
+    scene.libvirt(host).define(xmlOf('mail', 1));
+    yield* op.sleep(6);
+    assert.ok((yield* op.run(host, { type: 'release', vm: 'mail' })).ok);
     op.site.machine(host).stopAgent(SECOND_US);
     yield* op.sleep(15);
-    assert.match(scene.unmanaged, /^db on .*it was released/);
-    assert.equal(scene.vms.knowledge.isDefined('db'), false);
+    assert.match(scene.unmanaged, /^mail on .*it was released/);
+    assert.equal(scene.vms.knowledge.isDefined('mail'), false);
   });
 });
 

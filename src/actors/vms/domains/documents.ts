@@ -33,8 +33,13 @@ const REPORT_KIND: DocumentKind<readonly ReportedDomain[]> = {
   ),
 };
 
-/** By UUID. `serial` tells the oldest. */
-export const EXEMPTION_KIND: DocumentKind<DomainExemption & { readonly serial: number }> = {
+export interface StoredExemption extends DomainExemption {
+  /** Tells the oldest. */
+  readonly serial: number;
+}
+
+/** By UUID. */
+export const EXEMPTION_KIND: DocumentKind<StoredExemption> = {
   prefix: 'exempt/',
   purpose: 'upkeep',
   schema: z.object({ name: name.nullable(), serial: amount }),
@@ -43,7 +48,7 @@ export const EXEMPTION_KIND: DocumentKind<DomainExemption & { readonly serial: n
 export class UnmanagedDomainDocuments {
   readonly #dependencies: ShelfDependencies;
   readonly #reports: Shelf<readonly ReportedDomain[]>;
-  readonly #exemptions: Shelf<DomainExemption & { readonly serial: number }>;
+  readonly #exemptions: Shelf<StoredExemption>;
 
   constructor(dependencies: ShelfDependencies) {
     this.#dependencies = dependencies;

@@ -13,6 +13,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { isInsideDirectories, pathNotAllowedError, refusal } from '../../vmm/allow-list.ts';
 import { attributeAt, descendants, find, findAll } from '../xml.ts';
 import { disablesSecurityProfile, RESTRICTED_FEATURES } from './features.ts';
+import { isInsideSubnets } from './subnets.ts';
 import {
   DEVICE_SECTIONS,
   DOMAIN_SECTIONS,
@@ -117,7 +118,7 @@ function collectValuesWithRules(
     if (!isKnown || !isPlain) refuse(`<${name}> in <${root.name}>`);
     const unsafeReason = unsafeAttributeReason(one);
     if (unsafeReason !== null) refuse(unsafeReason);
-    values.push(...impliedCephServers(one, refuse));
+    values.push(...impliedCephServers(one, refuse), ...routedSubnets(one, root, refuse));
     const pairs = [...Object.entries(attributes), ...(text === '' ? [] : [['', text] as const])];
     for (const [attribute, value] of pairs) {
       const key = attribute === '' ? name : `${name}@${attribute}`;
@@ -162,8 +163,6 @@ function unsafeAttributeReason(part: XmlElement): string | null {
     !disablesSecurityProfile(part)
   )
     return 'a <seclabel> that turns confinement off';
-  // There they would configure the host's end of a tap.
-  if (part.name === 'source' && find(part, 'ip') !== undefined) return '<ip> in <source>';
   return part.name === 'hostdev' && type !== 'usb' ? '<hostdev>' : null;
 }
 
@@ -176,6 +175,21 @@ function impliedCephServers(layer: XmlElement, refuse: ThrowRefusal): ValueWithR
     if (source.attributes['protocol'] !== 'rbd') refuse('a network disk that names no server');
     const value = attributeAt(source, 'config', 'file') ?? DEFAULT_CEPH_CONFIG_PATH;
     return { displayName: `a Ceph disk on the servers of ${value}`, value, rule: 'server' };
+  });
+}
+
+/** In `<source>`, addresses and routes are set on the host's end of a tap, and draw traffic to it. */
+function routedSubnets(part: XmlElement, nic: XmlElement, refuse: ThrowRefusal): ValueWithRule[] {
+  if (part.name !== 'source') return [];
+  return [...findAll(part, 'ip'), ...findAll(part, 'route')].flatMap(({ name, attributes }) => {
+    const { address = '', peer, prefix, netmask } = attributes;
+    if (nic.attributes['type'] !== 'ethernet') refuse(`<${name}> in <source>`);
+    if (prefix === undefined || netmask !== undefined)
+      refuse(`a tap whose <${name}> has a netmask or no prefix`);
+    return [address, peer ?? []].flat().map((each) => {
+      const value = `${each}/${prefix}`;
+      return { displayName: `a tap that routes ${value}`, value, rule: 'subnet' } as const;
+    });
   });
 }
 
@@ -224,6 +238,9 @@ function checkValueAllowed(
   } else if (rule === 'network') {
     if (!matchesAnyPattern(value, policy.networks))
       throw refusal(vm, displayName, 'add it to network.allow');
+  } else if (rule === 'subnet') {
+    if (!isInsideSubnets(value, policy.subnets ?? []))
+      throw refusal(vm, displayName, `add "${value.slice(0, 64)}" to libvirt.allow.subnets`);
   } else if (rule === 'server') {
     checkServerAllowed(vm, value, policy, displayName);
   } else {

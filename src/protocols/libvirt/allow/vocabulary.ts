@@ -9,8 +9,8 @@
  */
 export type PathUse = 'image' | 'nvram' | 'firmware' | 'output';
 
-/** A value must match a pattern, or be a path, a network or a storage server that this host allows. */
-export type ValueRule = RegExp | PathUse | 'network' | 'server' | ExecutableFileRule;
+/** A value must match a pattern, or be a path, network, subnet or storage server that this host allows. */
+export type ValueRule = RegExp | PathUse | 'network' | 'subnet' | 'server' | ExecutableFileRule;
 
 /**
  * A file that decides which code runs. The host must list it, unless it matches `trustedPattern`.
@@ -133,7 +133,7 @@ export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
   hostdev: deviceSectionSchema('source vendor product', { 'hostdev@mode': /^subsystem$/ }),
   interface: deviceSectionSchema(
     `mac source link mtu rom vlan tag virtualport parameters bandwidth inbound outbound filterref parameter port
-     tune sndbuf coalesce rx frames host guest script downscript ip backend portForward range local reconnect teaming`,
+     tune sndbuf coalesce rx frames host guest script downscript ip route backend portForward range local reconnect teaming`,
     {
       'interface@type': oneOf(
         'network bridge direct ethernet user null vhostuser client server mcast udp',

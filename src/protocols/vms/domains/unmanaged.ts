@@ -108,6 +108,16 @@ export function hasPartIn(host: string, vm: string, { domains, log }: HostKnowle
   return [home, entry?.owner, entry?.migration?.to].includes(host);
 }
 
+/** One line for each host. */
+export function leftoverWarnings(domains: readonly UnmanagedDomain[]): readonly string[] {
+  const leftovers = domains.filter(({ isLeftover }) => isLeftover);
+  return [...new Set(leftovers.map(({ host }) => host))].map((host) => {
+    const [first, ...others] = leftovers.filter((each) => each.host === host);
+    const more = others.length === 0 ? '' : ` and ${others.length} more`;
+    return `libvirt on ${host} still has an old copy of "${first?.name}"${more}; see: dwcp vm list --unmanaged`;
+  });
+}
+
 function describeLeftover({ name, host, state, failure }: LocatedDomain, vm: string): string {
   if (state !== 'off') return failure ?? `it is a second copy of "${vm}"`;
   const remove = shell`virsh undefine ${name} --keep-nvram --keep-tpm --snapshots-metadata --checkpoints-metadata`;

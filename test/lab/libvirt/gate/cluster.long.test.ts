@@ -25,6 +25,8 @@ function testOnLab(
 }
 
 async function removeDomains(): Promise<void> {
+  for (const key of ['libvirt.adopt', 'storage.shared'])
+    await lab.client('a').call('unsetSetting', { key });
   for (const host of lab.hosts) {
     for (const { name } of await lab.client(host.name).guests()) {
       await lab.client(host.name).releaseGuest(name);

@@ -25,9 +25,13 @@ function runOn(lab: LibvirtCluster, host: string, command: string): Promise<stri
 /** Leaves the domain `web` running on c. */
 export async function migratesTwice(lab: LibvirtCluster): Promise<void> {
   await virtInstall(lab.host('a'), 'web', IMAGE);
-  const { adopt, migrate, migrateAgain, drain, restore } = TUTORIAL_COMMANDS;
+  const { share, adopt, list, migrate, migrateAgain, drain, restore } = TUTORIAL_COMMANDS;
   await assert.rejects(runOn(lab, 'b', 'host drain a --dry-run'), /does not manage: web/);
+  await runOn(lab, 'a', share);
   await runOn(lab, 'a', adopt);
+  const isAdopted = async () =>
+    /^web +running +a +libvirt[^\n]*$/.test((await runOn(lab, 'a', list)).split('\n').at(-1) ?? '');
+  await until(isAdopted, 'web is adopted', { everyMs: 1_000 });
 
   // The hosts share this machine's kernel.
   const isSharingFree = !hasTransparentHugePages(HOST_FILES);

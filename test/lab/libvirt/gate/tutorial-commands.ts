@@ -1,6 +1,8 @@
 /** The `dwcp` commands that follow `init` and `join` in the libvirt part of docs/tutorial.md, in order. */
 export const TUTORIAL_COMMANDS = {
-  adopt: 'vm adopt --libvirt --all --shared-disk /srv/shared',
+  share: 'config set storage.shared /srv/shared',
+  adopt: 'config set libvirt.adopt true',
+  list: 'vm list --all',
   migrate: 'migrate web --to host-b',
   migrateAgain: 'migrate web --to host-c --shared-ram',
   drain: 'host drain host-c',
