@@ -1,5 +1,5 @@
 /** Decodes a configuration file that an editor saved as UTF-8 or UTF-16. */
-import { parseDocument, YAMLMap } from 'yaml';
+import { type Document, parseDocument, visit, YAMLMap } from 'yaml';
 import { DwcpError } from '../util/errors.ts';
 
 /** Throws `ERR_DWCP_CONFIG`, naming the line, for bytes that are neither UTF-8 nor UTF-16. */
@@ -54,8 +54,19 @@ export function parseConfigYaml(text: string): unknown {
     uniqueKeys: (one, other) => `${one}` === `${other}` && !REPEATABLE_SECTIONS.includes(`${one}`),
   });
   if (document.errors.length > 0) throw document.errors[0];
+  refuseRecursiveAlias(document);
   if (document.contents instanceof YAMLMap) mergeRepeatedSections(document.contents);
   return document.toJS();
+}
+
+function refuseRecursiveAlias(document: Document): void {
+  visit(document, {
+    Alias(_key, alias, ancestors) {
+      const target = alias.resolve(document);
+      if (ancestors.some((each) => each === target))
+        throw new Error(`the alias *${alias.source} is inside the value that it stands for`);
+    },
+  });
 }
 
 function mergeRepeatedSections(map: YAMLMap): void {

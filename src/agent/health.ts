@@ -1,8 +1,8 @@
 /** What is wrong with the cluster as this host sees it, for `status`, `/ready`, the web UI and the log. */
 
-import type { Logger } from 'pino';
 import type { DwcpNode } from '../api/node.ts';
 import type { GroupMember, PeerStatus } from '../api.ts';
+import { formatCount } from '../util/units.ts';
 import { survivalWarnings } from './survival.ts';
 import { isUnreachable, type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
@@ -17,8 +17,6 @@ export interface Health {
   readonly warnings: readonly string[];
 }
 
-/** An election takes a few seconds at most, and is not worth a warning. */
-const NO_LEADER_WARN_DELAY_MS = 5_000;
 const VM_PROBLEMS_SHOWN_MAX = 20;
 
 export function healthOf(node: DwcpNode): Health {
@@ -43,6 +41,7 @@ export function healthOf(node: DwcpNode): Health {
     ],
     warnings: [
       ...(voters.length === 2 ? [TWO_VOTERS_WARNING] : []),
+      ...cluster.disagreeing.map(describeDifferentState),
       ...survivalWarnings(node),
       ...members.flatMap(describeLowSpace),
       ...members.flatMap(describeDrainedHost),
@@ -55,8 +54,12 @@ export function healthOf(node: DwcpNode): Health {
 const TWO_VOTERS_WARNING =
   'the cluster has two voters, so losing either one stops all decisions; add a third host, or a witness with: dwcp group add HOST --witness';
 
-function describeNoQuorum(cause: string | null): string {
+export function describeNoQuorum(cause: string | null): string {
   return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;
+}
+
+function describeDifferentState(host: string): string {
+  return `the replicated state of ${host} differs from this host's; see "A host whose state differs" in docs/how-to/recovery.md`;
 }
 
 function describeVmProblems(problems: readonly VmProblem[]): readonly string[] {
@@ -70,9 +73,10 @@ function describeVmProblems(problems: readonly VmProblem[]): readonly string[] {
 function describeUnreachableHost(member: GroupMember): readonly string[] {
   const { host, vms, isDrained } = member;
   if (!isUnreachable(member) || (isDrained && vms.length === 0)) return [];
-  const vmCountText = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
   const suggestedCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
-  return [`${host} is unreachable, with ${vmCountText}; see: ${suggestedCommand}`];
+  return [
+    `${host} is unreachable, with ${formatCount(vms.length, 'VM')}; see: ${suggestedCommand}`,
+  ];
 }
 
 function describeDataProblem({ connected, problem }: PeerStatus): readonly string[] {
@@ -111,31 +115,4 @@ function describeDrainedHost({ host, vms, isDrained }: GroupMember): readonly st
   if (vms.length === 0)
     return [`${host} is drained; open it again with: dwcp host restore ${host}`];
   return [`${host} is drained but still has VMs; repeat: dwcp host drain ${host}`];
-}
-
-/** Logs one warning when the quorum is lost, and one line when it is back. Returns how to stop. */
-export function logQuorumChanges(
-  node: DwcpNode,
-  logger: Pick<Logger, 'warn' | 'info'>,
-): () => void {
-  let timer: NodeJS.Timeout | undefined;
-  let hasWarned = false;
-  const warn = (): void => {
-    hasWarned = true;
-    logger.warn(describeNoQuorum(node.group().problem));
-  };
-  const onLeaderChange = (leader: string | null): void => {
-    clearTimeout(timer);
-    if (leader === null) timer = setTimeout(warn, NO_LEADER_WARN_DELAY_MS).unref();
-    else if (hasWarned) logger.info({ leader }, 'the cluster has a quorum again');
-    hasWarned = false;
-  };
-  onLeaderChange(node.group().leader);
-  const subscription = node.events$.subscribe(
-    (event) => event.type === 'leader' && onLeaderChange(event.leader),
-  );
-  return () => {
-    clearTimeout(timer);
-    subscription.unsubscribe();
-  };
 }

@@ -91,6 +91,8 @@ export interface MigrationReceipt extends PageClasses {
    * if the migration was not held.
    */
   readonly cutoverMs: number | null;
+  /** The limit on downtime, present only if `stoppedMs` exceeded it despite the prediction. */
+  readonly missedDowntimeLimitMs?: number;
   readonly wireBytes: number;
   readonly rawBytes: number;
   readonly comparedPages: number;

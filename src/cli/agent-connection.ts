@@ -59,9 +59,11 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
   if (identityFiles === undefined) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
-      'no client certificate was given for connecting to the agent',
+      (cert ?? key ?? ca) === undefined
+        ? `this host is not set up: ${DEFAULT_CONFIG_FILE} does not exist`
+        : '--cert, --key and --ca must be given together',
       {
-        hint: `Pass the agent's configuration with --config FILE or DWCP_CONFIG unless it is ${DEFAULT_CONFIG_FILE}, or --cert, --key and --ca together. "dwcp init" sets up a new host.`,
+        hint: 'Create a cluster with "dwcp init", or enter one with "dwcp join". If the configuration is elsewhere, pass --config FILE or set DWCP_CONFIG. For a remote agent, pass --agent, --cert, --key and --ca.',
       },
     );
   }

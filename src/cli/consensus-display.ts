@@ -1,12 +1,12 @@
 /** Formats the cluster's consensus state for `dwcp status` and `dwcp group consensus`. */
 import type { GroupConsensus, HostRepute } from '../ports/group/group.ts';
-import type { ClusterView } from '../ports/group/ownership.ts';
+import type { GroupView } from '../ports/group/ownership.ts';
 
 export function describeConsensus(consensus: GroupConsensus): readonly string[] {
-  const { engine, era, sinceMs, why, motions: proposals, reputes } = consensus;
-  const sinceSuffix = sinceMs === null ? '' : `, since ${new Date(sinceMs).toJSON()}`;
+  const { engine, sinceMs, why, motions: proposals, reputes } = consensus;
+  const sinceSuffix = sinceMs === null ? '' : ` since ${new Date(sinceMs).toJSON()}: ${why}`;
   const lines = [
-    `consensus ${engine}, era ${era}${sinceSuffix}: ${why}`,
+    `consensus ${engine}${sinceSuffix}`,
     ...proposals.map(({ what, by, needed }) => {
       const next =
         by.length < needed
@@ -21,16 +21,19 @@ export function describeConsensus(consensus: GroupConsensus): readonly string[] 
   return lines.map((line) => line.replace(/\p{Cc}/gu, '?'));
 }
 
-export function describeCluster(cluster: ClusterView): readonly string[] {
-  const { identity, upgradeWaitsFor, disagreeing, problem } = cluster;
-  const pendingUpgradeText =
-    upgradeWaitsFor.length === 0
-      ? 'cluster identity not known yet'
-      : `cluster ${identity ?? 'without an identity'}: the upgrade to the next data format waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise start each of these hosts with this release of dwcp, or remove it`;
+export function describeCluster({
+  cluster,
+  voters,
+  leader,
+  problem,
+}: GroupView): readonly string[] {
+  const { identity, upgradeWaitsFor } = cluster;
+  const upgradeText = `  the upgrade to the next data format waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise start each of these hosts with this release of dwcp, or remove it`;
   return [
-    identity === null || upgradeWaitsFor.length > 0 ? pendingUpgradeText : `cluster ${identity}`,
-    ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),
-    ...(problem === null ? [] : [`  ${problem}`]),
+    `cluster ${identity ?? 'without an ID yet'}, with the voters ${voters.join(', ')}`,
+    ...(upgradeWaitsFor.length === 0 ? [] : [upgradeText]),
+    // Without a leader, the problem heads the status already.
+    ...(leader === null || problem === null ? [] : [`  ${problem}`]),
   ];
 }
 

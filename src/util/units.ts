@@ -51,3 +51,8 @@ export function formatBytes(bytes: number): string {
 export function formatRate(bytesPerSec: number): string {
   return `${formatBytes(bytesPerSec)}/s`;
 }
+
+/** Such as "1 VM" and "2 VMs". */
+export function formatCount(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}

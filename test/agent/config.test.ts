@@ -138,6 +138,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [MINIMAL.replace('127.0.0.1:7000', 'h:70000'), /listen/, /65535/],
     [MINIMAL.replace('dataDir: ./data', ''), /dataDir is missing/, /dataDir must be the path of a/],
     ['- a', /must be a map/, /agent\.example\.yaml/],
+    ['labels: &x { a: *x }', /the alias \*x is inside the value/, /Fix the syntax/],
     ['{', /not YAML/, /Fix the syntax/],
   ] as const;
   for (const [text, message, hint] of cases) {

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Subject } from 'rxjs';
 import { decodeReport, encodeReport } from '../../src/actors/sync/record-wire.ts';
-import { healthOf, logQuorumChanges } from '../../src/agent/health.ts';
+import { healthOf } from '../../src/agent/health.ts';
+import { logQuorumChanges } from '../../src/agent/log/quorum.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
 import { WebUiAccess } from '../../src/agent/web-ui/access.ts';
 import type { NodeEvent } from '../../src/api.ts';
@@ -87,6 +88,22 @@ test('a lost quorum is logged once, and a brief election is not logged', (t) => 
     events$.next({ type: 'leader', leader: 'b', term: 2 });
   }
   assert.deepEqual(lines, ['lost', 'back']);
+});
+
+test('a leader that keeps changing is logged once in five minutes, and rare elections never', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const events$ = new Subject<NodeEvent>();
+  const warn = t.mock.fn();
+  t.after(logQuorumChanges(Object.assign(new FakeNode(), { events$ }), { warn, info: warn }));
+  const warningsAfterElections = (count: number, everyMs: number): number => {
+    for (let term = 0; term < count; term += 1) {
+      events$.next({ type: 'leader', leader: term % 2 ? 'a' : 'b', term });
+      t.mock.timers.tick(everyMs);
+    }
+    return warn.mock.callCount();
+  };
+  assert.equal(warningsAfterElections(21, 120_000), 0);
+  assert.equal(warningsAfterElections(30, 10_000), 1);
 });
 
 test("a web UI session ends when its operator's certificate is revoked", () => {

@@ -106,7 +106,7 @@ test('the cluster command is an alias of the group command', () => {
   assert.equal(helpFor(['cluster', 'add', '-h']), helpFor(['group', 'add', '-h']));
   const { status, stderr } = dwcp('cluster', 'list');
   assert.equal(status, 2);
-  assert.match(stderr, /no client certificate/);
+  assert.match(stderr, /this host is not set up/);
 });
 
 test('doctor checks the directory given with --data-dir', () => {

@@ -18,6 +18,7 @@ const EXPECTED: Readonly<Record<string, readonly RegExp[]>> = {
   'dwcp init': [/on host-b run: dwcp join dwcp1-/],
   'dwcp join': [/host-b +yes/],
   'dwcp status': [
+    /^The cluster is healthy/,
     /voters host-a, host-b, host-c/,
     /leader host-/,
     /\b[0-9a-f]{32}\b/,

@@ -43,3 +43,11 @@ it('the incremental JSON parser agrees with JSON.parse, however the text is spli
   });
   fc.assert(property, OPTIONS);
 });
+
+it('the incremental JSON parser gives up on what it could only parse in one long step', () => {
+  for (const opening of ['[', '[[[[']) {
+    const parts = [opening, ...Array(100).fill('1,'.repeat(2 ** 17))].values();
+    assert.equal(runSlice({ nowUs: () => 0 }, parseJsonParts(parts, 3)).value, null);
+    assert.ok([...parts].length > 50, 'the rest is not read');
+  }
+});

@@ -1,6 +1,7 @@
 /** Starts a node from its options and the implementations of its I/O interfaces. */
 
 import { join } from 'node:path';
+import type { Level } from 'pino';
 import type { DwcpNode } from '../../api/node.ts';
 import type { StartNodeOptions } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
@@ -134,10 +135,11 @@ export async function startNodeFrom(
     const admitVms = assembly.blockVmArrivals();
     const protocols = [...assembly.protocols, snapshotCarrier.state.protocol];
     const node = await toPromise<SpawnedNode>((done) => {
-      // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
-      // it shows at every log level.
-      const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
-        logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
+      // An actor names a level other than "info" in the field `level`.
+      const log = (
+        { level, ...fields }: Readonly<Record<string, unknown>>,
+        message: string,
+      ): void => logger?.[(level ?? 'info') as Level](fields, message);
       const warn: typeof log = (fields, message) => logger?.warn(fields, message);
       const { random, bulk, hypervisors, digest, solver } = dependencies;
       const control = dependencies.makeControlTransport(credentials, renewal?.service);

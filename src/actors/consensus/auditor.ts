@@ -161,13 +161,12 @@ class DivergenceAuditor {
     const { host, log, report } = this.#options;
     log.hostsWithOtherDigest = this.#comparison.hostsWithOtherDigest;
     for (const effect of effects) {
-      // The agent logs any report with `what: 'different'` at error level.
       if (effect.type === 'mismatch') {
-        const fields = { what: 'different', peer: effect.peer, ...effect.at };
+        const fields = { level: 'error', what: 'different', peer: effect.peer, ...effect.at };
         report(fields, `the replicated state of "${effect.peer}" differs from this host's`);
       } else if (effect.type === 'outvoted') {
         const { code, message, hint } = stateDivergedError(host, effect.at);
-        report({ what: 'different', code, hint }, message);
+        report({ level: 'error', what: 'different', code, hint }, message);
         this.#setDivergedAt(effect.at);
       } else {
         report({}, "this host's replicated state matches the majority of voters again");

@@ -287,7 +287,7 @@ class EraTransitionActor {
     const { number, engine, why } = log.machine.eraVoting.era;
     report(
       { era: number, engine, voters: era.eraConfiguration.voters, why },
-      'a new era of the cluster began',
+      `the cluster now decides by ${engine}, with a new log`,
     );
     this.#run(this.#activeTransition.signer, context);
   }

@@ -108,7 +108,7 @@ export class LinkCodecSelector {
     const before = this.#bulk?.codecPolicy().kind;
     this.#applyCodecPolicy();
     if (this.#bulk?.codecPolicy().kind === before) return;
-    const fields = { peer: this.#peer, bytesPerSec: this.#networkRate.bytesPerSec };
+    const fields = { level: 'debug', peer: this.#peer, bytesPerSec: this.#networkRate.bytesPerSec };
     const text =
       before === 'raw'
         ? 'compressing, because the network is the limit'

@@ -401,7 +401,7 @@ export class LinkModeController {
     const { links, peer } = this.#options;
     const text = problem === null ? reason : `${reason}; ${problem}`;
     const fields = { peer, from, to, outcome, forced };
-    context.effect(() => links.log?.(fields, `link mode change: ${text}`));
+    context.effect(() => links.log?.(fields, `the link to ${peer} changes its mode: ${text}`));
   }
 }
 

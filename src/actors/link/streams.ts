@@ -116,6 +116,7 @@ export class LinkStreams {
     this.#log(
       `the kernel uses congestion control ${actualCongestionControl} instead of ${requestedCongestionControl}: run modprobe tcp_${requestedCongestionControl}`,
       context,
+      'warn',
     );
   }
 
@@ -210,9 +211,9 @@ export class LinkStreams {
     this.#meter.forget(lane);
   }
 
-  #log(reason: string, context: LinkContext): void {
+  #log(reason: string, context: LinkContext, level = 'debug'): void {
     const { links, peer } = this.#options;
-    const fields = { peer: peer.id, streams: this.#lanes.size };
+    const fields = { level, peer: peer.id, streams: this.#lanes.size };
     context.effect(() => links.log?.(fields, reason));
   }
 
@@ -260,7 +261,10 @@ export class LinkStreams {
         context.self.tell({ type: 'streamTrouble', session, error });
       },
       onLost: ({ code, errno, message }): void => {
-        links.log?.({ peer: peer.id, stream: name, code, errno }, message);
+        links.log?.(
+          { peer: peer.id, stream: name, code, errno },
+          `a data connection ended: ${message}`,
+        );
       },
     };
   }

@@ -123,7 +123,7 @@ class Transport {
 
   #log(listener: string, { count, error }: RefusedConnections): void {
     const { code, errno, message } = error;
-    this.#options.log?.({ listener, count, code, errno }, `refused: ${message}`);
+    this.#options.log?.({ listener, count, code, errno }, `refused a connection: ${message}`);
   }
 
   close(): void {

@@ -114,6 +114,7 @@ export class SourceReportBuilder {
     nowUs: number,
   ): MigrationReceipt {
     const { parameters, from, to } = this.#options;
+    const { maxDowntimeMs } = this.#machine;
     return {
       migrationId: parameters.migrationId,
       guest: parameters.guestName,
@@ -125,6 +126,7 @@ export class SourceReportBuilder {
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
       stoppedMs: this.#downtimeMs,
+      ...(this.#downtimeMs > maxDowntimeMs && { missedDowntimeLimitMs: maxDowntimeMs }),
       cutoverMs: this.#cutoverDurationMs,
       wireBytes: this.#transferCounters.wireBytes,
       rawBytes: this.#transferCounters.rawBytes,

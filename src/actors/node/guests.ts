@@ -464,7 +464,7 @@ export class GuestTable {
     const { guest, epoch } = managed;
     const { name } = guest.reference;
     const { endReports, view, log } = this.#options;
-    log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
+    log({ vm: name }, "has stopped for the host's shutdown");
     endReports?.add(name, epoch, 'hostDown');
     const next = view.waitsForFencing(name)
       ? () => {}

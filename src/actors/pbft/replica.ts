@@ -384,7 +384,7 @@ class PbftReplica {
         return;
       case 'viewChanged': {
         const { view, reason } = effect;
-        report?.({ group, view, reason }, 'the view changed');
+        report?.({ level: 'debug', group, view, reason }, 'the view changed');
         return this.#reportStatus();
       }
       case 'suspected':

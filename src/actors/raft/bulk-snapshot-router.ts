@@ -137,7 +137,7 @@ export class BulkSnapshotRouter implements ActorRef<ReplicaMessage> {
       incomingTransfer.phase = 'done';
       if (outcome.value === null) return;
       this.#options.report?.(
-        { peer, sizeBytes: outcome.value.length },
+        { level: 'debug', peer, sizeBytes: outcome.value.length },
         'received a snapshot by bulk transfer',
       );
       Object.assign(chunk, { data: outcome.value, isDelivered: false });

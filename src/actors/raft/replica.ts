@@ -451,7 +451,10 @@ class Replica {
     const { group, report } = this.#options;
     // Without a quorum the pre-vote repeats, up to several times a second.
     if (role !== 'preCandidate' || !this.#isPreCandidate)
-      report?.({ group, role, term, leader: this.#leaderName(), reason }, 'the role changed');
+      report?.(
+        { level: 'debug', group, role, term, leader: this.#leaderName(), reason },
+        'the role changed',
+      );
     this.#isPreCandidate = role === 'preCandidate';
     this.#scheduleReconfiguration();
     this.#reportStatus();
@@ -608,7 +611,7 @@ class Replica {
       this.#currentContext.cancelTimer(timer);
     this.#failPendingRequests(haltedError(this.#haltReason));
     const { group, report } = this.#options;
-    report?.({ group, reason }, 'the replica has stopped');
+    report?.({ level: 'error', group }, this.#haltReason);
     this.#reportStatus();
   }
 

@@ -5,6 +5,9 @@
 import { readJson } from '../../util/input/json.ts';
 import type { InterruptibleWork } from '../../util/slices.ts';
 
+/** `JSON.parse` cannot be interrupted. No backup has an outline or a single value near this size. */
+const CHARS_PER_STEP_MAX = 4 * 2 ** 20;
+
 /** The parts of `JSON.stringify(value, null, indent)`, where `value` is plain data. */
 export function* stringifyInParts(
   value: unknown,
@@ -31,7 +34,8 @@ export function* stringifyInParts(
 
 /**
  * Parses the concatenated parts, and returns null unless they are JSON. Each object or array below
- * `splitDepth` is parsed by itself, and has `[INDEX]` in its place in the remaining outline.
+ * `splitDepth` is parsed by itself, and has `[INDEX]` in its place in the remaining outline. It also
+ * returns null if one of these, or the outline, is too large to parse without a stall.
  */
 export function* parseJsonParts(
   parts: Iterable<string>,
@@ -68,6 +72,7 @@ export function* parseJsonParts(
     // The character after a backslash may be in the next part.
     skipChars = Math.max(0, next - part.length);
     text += part.slice(from);
+    if (Math.max(outline.length, text.length) > CHARS_PER_STEP_MAX) return null;
     yield;
   }
   return depth === 0 ? fillInOutline(readJson(outline + text), splitDepth, innerValues) : null;

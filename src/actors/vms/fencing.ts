@@ -136,7 +136,7 @@ class FencingActor {
       outcome,
     }));
     context.effect(() => {
-      warn({ audit: 'fencing', host }, 'running the fencing command');
+      warn({ audit: 'fencing', host }, `running the fencing command to power off ${host}`);
       this.#killFunctionByRunNumber.set(run, fence(host, onCommandEnded));
     });
   }
@@ -151,7 +151,7 @@ class FencingActor {
       if (effect.type === 'probeLeader') context.effect(catchUpLog);
       else if (effect.type === 'warn') {
         const { vm } = effect;
-        const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;
+        const message = `cannot fail over from its dead host: ${effect.obstacle}`;
         context.effect(() => warn({ vm }, message));
         context.effect(() => publishStartBlocker(vm, effect.obstacle));
       } else {

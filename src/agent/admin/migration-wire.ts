@@ -77,7 +77,7 @@ export function progressFromWire(wire: admin.Progress): MigrationProgress {
 export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
   return narrowToUnions({
     ...emptyAsNull(
-      wire,
+      omitEmpty(wire, 'missedDowntimeLimitMs'),
       'transport',
       'transportFallback',
       'memory',

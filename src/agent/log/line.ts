@@ -2,7 +2,11 @@
 import { levels } from 'pino';
 
 /** Fields that are not listed in the parentheses after a sentence. */
-const HIDDEN_FIELDS: ReadonlySet<string> = new Set(['level', 'time', 'pid', 'hostname', 'node']);
+const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
+  ...['level', 'time', 'pid', 'hostname', 'node'],
+  // Tags by which programs filter the JSON.
+  ...['what', 'audit', 'group'],
+]);
 /** syslog's priority for each of pino's levels. */
 const SYSLOG_PRIORITIES: Readonly<Record<string, number>> = {
   fatal: 2,

@@ -87,7 +87,10 @@ export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logg
       if (outlier === null) continue;
       const direction = outlier.score * WORSE_SIGN_BY_METRIC[signal] > 0 ? 'worse' : 'better';
       anomalies.inc({ peer, signal, direction });
-      logger?.info({ peer, signal, migrationId, ...outlier }, `far ${direction} than usual`);
+      logger?.info(
+        { peer, signal, migrationId, ...outlier },
+        `a measurement of the link or a migration to ${peer} is far ${direction} than usual`,
+      );
     }
   });
 }

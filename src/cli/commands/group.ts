@@ -152,11 +152,7 @@ async function changeAndShowConsensus(
     if (requestedChange !== null) await client.changeGroup(requestedChange);
     return client.status();
   });
-  printResult(
-    options,
-    group.consensus,
-    describeConsensus(group.consensus).join('\n') || 'consensus raft',
-  );
+  printResult(options, group.consensus, describeConsensus(group.consensus).join('\n'));
 }
 
 async function applyGroupChange(

@@ -97,6 +97,13 @@ function describeDisk({ name, usedBytes, file, wireBytes, verified }: MovedDisk)
   return `disk ${name} -> ${file}: ${sizes}, ${verified === null ? 'not compared' : compared}`;
 }
 
+function describeMissedLimit({ missedDowntimeLimitMs }: MigrationReceipt): readonly string[] {
+  if (missedDowntimeLimitMs === undefined) return [];
+  return [
+    `the downtime exceeded the limit of ${missedDowntimeLimitMs} ms: the final copy or the switchover was slower than predicted, as on an overloaded host`,
+  ];
+}
+
 function describeCutover({ cutoverMs }: MigrationReceipt): readonly string[] {
   if (cutoverMs === null) return [];
   return [`the cutover took ${cutoverMs.toFixed(0)} ms; the copy was made before it`];
@@ -134,6 +141,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
     `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, downtime ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
+    ...describeMissedLimit(receipt),
     ...describeCutover(receipt),
     ...describeDataPath(receipt),
     ...describeDiskReferences(receipt),

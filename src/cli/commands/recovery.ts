@@ -82,7 +82,7 @@ export function addBackupCommands(program: Command): void {
   const backup = addCommand(
     program,
     'backup <file>',
-    "save the VMs' definitions, rules and disk locations, the settings and the embedder's documents, but no disks",
+    "save the VMs' definitions, rules and disk locations, the settings, and what programs have stored through the library, but no disks",
     'dwcp backup /var/backups/dwcp.json',
   );
   addConnectionOptions(backup).action(async (file: string, options: ConnectionOptions) => {

@@ -1,6 +1,7 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. */
 import { existsSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { DwcpError } from '../../util/errors.ts';
+import { formatCount } from '../../util/units.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { readText } from '../files.ts';
 import { printResult } from '../output.ts';
@@ -60,7 +61,7 @@ export async function restoreBackup(file: string, options: ConnectionOptions): P
     kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
     documents !== undefined &&
       documents.kept.length > 0 &&
-      `left ${formatCount(documents.kept, 'document')} unchanged that the cluster has already; --json lists the names`,
+      `left ${formatCount(documents.kept.length, 'document')} unchanged that the cluster has already; --json lists the names`,
     restored.length > 0 &&
       'make sure that the VMs run nowhere and that their disks have not moved, then: dwcp vm confirm --all --is-off',
   ];
@@ -72,7 +73,7 @@ export async function confirmRecoveredVms(
   options: ConnectionOptions,
 ): Promise<void> {
   const confirmed = await withAgent(options, (client) => client.recovery({ type: 'confirm', vms }));
-  const text = `confirmed ${formatCount(confirmed)}; start a VM with: dwcp vm start VM`;
+  const text = `confirmed ${formatCount(confirmed.length, 'VM')}; start a VM with: dwcp vm start VM`;
   printResult(options, { confirmed }, confirmed.length > 0 ? text : 'no VM was waiting for that');
 }
 
@@ -97,10 +98,6 @@ function formatVmAndDocumentCounts(
   documents: readonly string[] | undefined,
 ): string {
   return documents === undefined
-    ? formatCount(vms)
-    : `${formatCount(vms)} and ${formatCount(documents, 'document')}`;
-}
-
-function formatCount({ length }: readonly string[], noun = 'VM'): string {
-  return `${length} ${noun}${length === 1 ? '' : 's'}`;
+    ? formatCount(vms.length, 'VM')
+    : `${formatCount(vms.length, 'VM')} and ${formatCount(documents.length, 'document')}`;
 }

@@ -122,8 +122,8 @@ async function spawnUntilReady(
   const isExited = (): boolean => child.exitCode !== null || child.signalCode !== null;
   let stopProgressWatch = (): void => {};
   const failure = new Promise<DwcpError>((resolve) => {
-    const reportMissingBinary = (cause: Error): void =>
-      resolve(qemuMissingError(command[0] ?? '', cause));
+    const reportCannotRun = (cause: Error): void =>
+      resolve(cannotRunError(command[0] ?? '', cause));
     stopProgressWatch = watchProgress({
       pid: () => child.pid ?? null,
       onProgress: ({ pid }) => start.onProgress?.({ pid, abandon }),
@@ -132,10 +132,10 @@ async function spawnUntilReady(
         onOverdue: (why) => resolve(startTimeoutError(why, runDirectory)),
       },
     });
-    child.on('error', reportMissingBinary);
+    child.on('error', reportCannotRun);
     child.on('exit', (status, signal) => {
       if (script !== '' && CANNOT_RUN_EXIT_CODES.includes(status ?? 0))
-        reportMissingBinary(new Error(stderrTail(runDirectory)));
+        reportCannotRun(new Error(stderrTail(runDirectory)));
       else
         resolve(
           signal === 'SIGKILL'
@@ -239,8 +239,11 @@ export async function openQmp(options: QmpOptions): Promise<Qmp> {
   return toPromise((done) => Qmp.open(options, done));
 }
 
-function qemuMissingError(binary: string, cause: NodeJS.ErrnoException): DwcpError {
-  return new DwcpError('ERR_DWCP_QEMU_MISSING', `cannot run ${binary}: ${cause.message}`, {
+function cannotRunError(binary: string, cause: NodeJS.ErrnoException): DwcpError {
+  const what = `cannot run ${binary}: ${cause.message}`;
+  if (!['ENOENT', 'EACCES', 'ENOTDIR'].includes(cause.code ?? 'ENOENT'))
+    return new DwcpError('ERR_DWCP_GUEST_FAILED', what, { cause });
+  return new DwcpError('ERR_DWCP_QEMU_MISSING', what, {
     hint: 'Install qemu-system-x86 (on Debian 12 from bookworm-backports), or name it as qemu.binary in the configuration; "dwcp doctor" shows how to fetch one.',
     cause,
   });

@@ -104,7 +104,11 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
   });
   const ratesText = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;
   const remainingText = formatBytes(remainingBytes);
-  if (input.stopped) return decision('stopAndCopy', 'the hypervisor paused the VM by itself');
+  if (input.stopped)
+    return decision(
+      'stopAndCopy',
+      'little memory is left, so the hypervisor has paused the VM for the final copy',
+    );
   if (predictedDowntimeMs <= maxDowntimeMs) {
     const wantsShorterDowntime = !input.needsOnlyToFit && sendingMs > negligibleDowntimeMs(input);
     const isRoundWorthwhile =

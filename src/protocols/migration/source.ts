@@ -161,6 +161,9 @@ export class SourceStateMachine {
   get triedConvergenceMeasures(): readonly string[] {
     return this.#state.convergenceLadder.steps;
   }
+  get maxDowntimeMs(): number {
+    return this.#state.convergenceLadder.maxDowntimeMs;
+  }
   get throttleTotals(): ThrottleTotals {
     return this.#state.throttleMeter.totals;
   }

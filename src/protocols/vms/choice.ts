@@ -69,13 +69,13 @@ export function chooseHost(
   vm: VmFacts,
   cluster: Cluster,
   { requestedHost, avoidedHosts, lastResort }: HostPreference,
-  { bootSpec }: Pick<HostKnowledge, 'bootSpec'>,
+  { bootSpec, log }: Pick<HostKnowledge, 'bootSpec' | 'log'>,
 ): Outcome<string> {
   const hosts = rankHostsForStart(vm, cluster).filter(
     ({ host }) => host === (requestedHost ?? host) && !avoidedHosts?.includes(host),
   );
   if (hosts.length === 0 && requestedHost !== undefined)
-    return failed(hostUnreachableError(requestedHost));
+    return failed(missingHostError(requestedHost, log().hosts.has(requestedHost)));
   if (requestedHost !== undefined && cluster.drained?.includes(requestedHost))
     return failed(hostDrainedError(requestedHost));
   if (requestedHost && cluster.shuttingDown?.includes(requestedHost))
@@ -99,11 +99,23 @@ export function chooseHost(
   return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') }));
 }
 
-function hostUnreachableError(host: string): DwcpError {
-  const hint = 'See which hosts are reachable with: dwcp status';
-  return new DwcpError(
-    'ERR_DWCP_PEER_UNREACHABLE',
-    `host "${host}" does not answer, or the cluster has no host of that name`,
-    { hint },
-  );
+function missingHostError(host: string, isMember: boolean): DwcpError {
+  const what = isMember ? `host "${host}" does not answer` : `the cluster has no host "${host}"`;
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
+    hint: 'See the hosts, and which of them are reachable, with: dwcp host list',
+  });
+}
+
+/** The reader knows that the host is down. What they need to learn is which file ties the VM to it. */
+export function diskHostUnreachableError(
+  vm: string,
+  diskHost: string,
+  { self, bootSpec }: HostKnowledge,
+): DwcpError {
+  const here = bootSpec(vm, self);
+  const detail = here.ok ? '' : `: ${here.error.message}`;
+  const what = `"${vm}" can start only on "${diskHost}", which has its local disks or state, and is unreachable${detail}`;
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
+    hint: `Bring ${diskHost} back, and then run: ${shell`dwcp vm start ${vm}`}`,
+  });
 }

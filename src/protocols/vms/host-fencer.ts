@@ -66,7 +66,8 @@ interface DeadHost<Asker> {
   readonly waitingRequests: FenceRequest<Asker>[];
 }
 
-const NO_QUORUM = 'it is not part of a quorum';
+const NO_QUORUM = 'the fencing host is not part of a quorum';
+const IS_WAITING = 'it has not yet been dead for fencing.afterMs';
 
 type Effects<Asker> = readonly HostFencerEffect<Asker>[];
 
@@ -205,9 +206,8 @@ export class HostFencer<Asker> {
     if (deadHost?.lastCommandFailure !== undefined && this.#remainingUs(deadHost) > 0) {
       return [this.#refuse(request, owner, deadHost.lastCommandFailure, FENCING_FAILED_CODE)];
     }
-    if (deadHost === undefined || this.#remainingUs(deadHost) > 0) {
-      return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
-    }
+    if (deadHost === undefined) return [this.#refuse(request, owner, 'it does not count as dead')];
+    if (this.#remainingUs(deadHost) > 0) return [this.#refuse(request, owner, IS_WAITING)];
     const objection = this.#objectionToDeviceOf(owner);
     if (objection !== null)
       return [this.#refuse(request, owner, objection, DISTRUSTED_DEVICE_CODE)];
@@ -293,12 +293,12 @@ export class HostFencer<Asker> {
   }
 
   #refuse(
-    { asker }: FenceRequest<Asker>,
+    { vm, asker }: FenceRequest<Asker>,
     owner: string,
     why: string,
     code: ErrorCode = 'ERR_DWCP_NOT_OWNER',
   ): HostFencerEffect<Asker> {
-    const what = `"${this.#knowledge.self}" has not fenced (powered off) "${owner}", so its VMs cannot fail over yet: ${why}`;
+    const what = `"${vm}" cannot fail over until "${this.#knowledge.self}" is sure that "${owner}" is powered off: ${why}`;
     return {
       type: 'answer',
       asker,

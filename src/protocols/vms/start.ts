@@ -6,7 +6,7 @@ import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type CandidateHost, HostSearch } from './admission.ts';
 import { restartNoLongerWantedError, stoppedDuringStartRefusal } from './boot.ts';
-import { secondCopyRefusal } from './choice.ts';
+import { diskHostUnreachableError, secondCopyRefusal } from './choice.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS, logConfirmationTimeoutError } from './errors.ts';
 import type { BootConsent } from './lost-state.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
@@ -126,6 +126,8 @@ export class Start extends Procedure<Phase, VmPlace> {
     }
     const wanted =
       this.#requestedHost ?? (trustsPeers(knowledge) ? (diskHost ?? undefined) : knowledge.self);
+    if (wanted === diskHost && findHostFacts(cluster, diskHost) === undefined)
+      return this.fail(diskHostUnreachableError(vm, diskHost, knowledge));
     this.#ownerWithoutProcess = owner;
     this.#search = new HostSearch(
       facts,

@@ -89,9 +89,12 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
       case 'claiming':
         return this.#boot();
       case 'booting': {
-        const from = this.#fenceProof?.expiredRenewal ? 'host whose lease expired' : 'fenced host';
+        const proof = this.#fenceProof?.expiredRenewal ? 'whose lease expired' : 'which was fenced';
         return [
-          { type: 'audit', message: `a VM of a ${from} was restarted here` },
+          {
+            type: 'audit',
+            message: `has failed over to this host from ${this.#fenceProof?.owner}, ${proof}`,
+          },
           ...this.succeed(),
         ];
       }

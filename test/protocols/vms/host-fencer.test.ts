@@ -56,7 +56,7 @@ function shown(effects: readonly HostFencerEffect<string>[]): string {
 test('the fence command runs after a host has been dead for long enough, and only once for all its VMs', () => {
   const scene = new FenceScene();
   scene.nowUs = 9_999;
-  assert.match(scene.prove('v'), /has not passed/);
+  assert.match(scene.prove('v'), /not yet been dead/);
   scene.nowUs = 10_000;
   assert.deepEqual([scene.prove('v'), scene.prove('w')], ['runCommand 1', '']);
   assert.equal(scene.end(1), 'v off under 1, w off under 1');
@@ -70,7 +70,7 @@ test('a failed fence command does not count as fencing, and is retried after a d
   scene.nowUs = 10_000;
   scene.prove('v');
   assert.match(scene.end(1, 'no route'), /no route/);
-  assert.match(scene.prove('v'), /cannot fail over yet: no route/);
+  assert.match(scene.prove('v'), /powered off: no route/);
   scene.nowUs = 20_000;
   assert.deepEqual([scene.prove('v'), scene.end(2)], ['runCommand 2', 'v off under 1']);
 });
@@ -104,7 +104,7 @@ test('a host that came back and died again is fenced again', () => {
   scene.prove('v');
   scene.end(1);
   scene.restartAgent('b');
-  assert.match(scene.prove('v'), /has not passed/);
+  assert.match(scene.prove('v'), /not yet been dead/);
   scene.nowUs = 20_000;
   assert.equal(scene.prove('v'), 'runCommand 2');
 });
@@ -114,7 +114,7 @@ test('time without a leader does not count toward the fencing delay', () => {
   Object.assign(scene, { nowUs: 100_000, leader: null });
   scene.poll();
   scene.leader = 'c';
-  assert.match(scene.prove('v'), /has not passed/);
+  assert.match(scene.prove('v'), /not yet been dead/);
 });
 
 test('an election pauses the countdown, and forgets no fencing', () => {
@@ -129,7 +129,7 @@ test('an election pauses the countdown, and forgets no fencing', () => {
   scene.poll();
   elect();
   scene.nowUs += 999;
-  assert.match(scene.prove('v'), /has not passed/);
+  assert.match(scene.prove('v'), /not yet been dead/);
   scene.nowUs += 1;
   assert.deepEqual([scene.prove('v'), scene.end(1)], ['runCommand 1', 'v off under 1']);
   elect();
@@ -149,7 +149,7 @@ test('after an outage a dead host gets as long again to return, up to its whole 
     Object.assign(scene, { nowUs: scene.nowUs + outageUs, leader: 'c' });
     scene.poll();
     scene.nowUs += waitUs - 1;
-    assert.match(scene.prove('v'), /has not passed/);
+    assert.match(scene.prove('v'), /not yet been dead/);
     scene.nowUs += 1;
     assert.equal(scene.prove('v'), 'runCommand 1');
   }
@@ -168,7 +168,7 @@ test('a host that loses its quorum kills its fence command, and runs it again wi
 
 test("a host whose state differs from the quorum's does not fence other hosts", () => {
   const scene = Object.assign(new FenceScene(), { nowUs: 10_000, isOutvoted: true });
-  assert.match(scene.prove('v'), /has not fenced/);
+  assert.match(scene.prove('v'), /cannot fail over until/);
 });
 
 test('no host is fenced if no fence command is configured', () => {

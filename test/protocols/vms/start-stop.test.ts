@@ -31,6 +31,15 @@ describe('starting a VM', () => {
     assert.equal(choice(scene, 'v', ALL_IDLE, 'a'), 'ERR_DWCP_LOCAL_DISK');
   });
 
+  it('blames the local disk if the host that has it is down', () => {
+    const scene = Object.assign(new Scene(), { diskHost: 'b', stale: ['a'] });
+    const start = new Start('new', undefined, scene.known);
+    steps(start, BEGIN, DONE);
+    const [end] = start.step(surveyed({ a: [], c: [] }));
+    assert.ok(end?.type === 'finish' && !end.outcome.ok);
+    assert.match(end.outcome.error.message, /only on "b", which has its local disks.*: ./);
+  });
+
   it('makes an owner that is not running the VM unregister it, and completes once the log shows the new owner', () => {
     const scene = new Scene();
     const start = new Start('v', 'c', scene.known);

@@ -52,6 +52,13 @@ import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
 
+/** The other decisions of a migration are logged at "info". */
+const LOG_LEVELS_BY_DECISION: Readonly<Record<string, string>> = {
+  different: 'error',
+  warning: 'warn',
+  round: 'debug',
+};
+
 export interface MigrationSession {
   readonly migrationId: string;
   readonly peer: string;
@@ -360,7 +367,8 @@ export class SessionTable {
       storage,
       ownership,
       proposeUntilApplied: (command) => void self.tell({ type: 'proposeUntilApplied', command }),
-      log: (what, reason) => log({ vm, migrationId, what }, reason),
+      log: (what, reason) =>
+        log({ level: LOG_LEVELS_BY_DECISION[what], vm, migrationId, what }, reason),
     };
   }
 }

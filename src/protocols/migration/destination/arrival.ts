@@ -110,7 +110,7 @@ export function onVmProcessReplaced(
 ): void {
   if (!state.canAbortUnilaterally || state.isPostcopy) return;
   recordIncomingMigration(state, reference);
-  state.logDecision('incoming replaced', reason);
+  state.logDecision('incoming replaced', `the VM's process here is replaced: ${reason}`);
   if (!state.isDiscardRequested)
     state.enterPhase(state.phase, `the destination process was restarted: ${reason}`);
 }

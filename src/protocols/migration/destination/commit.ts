@@ -153,7 +153,7 @@ export function onCommitOrAbortApplied(
 ): void {
   if (state.phase !== 'committing') return;
   if (!outcome.ok) {
-    state.logDecision('log', outcome.error.message);
+    state.logDecision('log', `the migration is not decided yet: ${outcome.error.message}`);
     const atUs = state.nowUs + PROPOSE_RETRY_US;
     return state.emit({ type: 'setTimer', id: 'propose', atUs });
   }
@@ -170,7 +170,7 @@ export function onCommitOrAbortApplied(
 
 function resumeCommittedVm(state: DestinationState, vm: VmOwnership | null): void {
   state.epoch = vm?.epoch ?? state.epoch;
-  state.logDecision('commit', 'this host owns the VM');
+  state.logDecision('commit', 'this host now owns the VM');
   state.emit({ type: 'cancelTimer', id: 'propose' });
   const nextStepText = state.staysPaused ? 'stays paused, as it was on the source' : 'runs here';
   state.enterPhase('resuming', `committed: the VM ${nextStepText}`);
@@ -285,7 +285,8 @@ function reportResumeFailed(state: DestinationState, cause: DwcpError): void {
 }
 
 export function onGuestRecordStored(state: DestinationState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.logDecision('guest record', outcome.error.message);
+  if (!outcome.ok)
+    state.logDecision('guest record', `cannot store the VM's record: ${outcome.error.message}`);
   afterGuestRecordStored(state, outcome);
 }
 

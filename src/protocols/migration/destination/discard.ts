@@ -21,7 +21,8 @@ export function failBeforeCommit(state: DestinationState, error: DwcpError): voi
  * is frozen, the failure is only logged, because resuming the VM will then fail and report it.
  */
 export function onIncomingFailed(state: DestinationState, error: DwcpError): void {
-  if (!state.canAbortUnilaterally) return state.logDecision('incoming failed', error.message);
+  if (!state.canAbortUnilaterally)
+    return state.logDecision('incoming failed', `the arriving VM failed: ${error.message}`);
   // Ignore the failure: it comes from the process of an interrupted attempt, which is being
   // replaced.
   if (
@@ -57,7 +58,7 @@ export function beginDiscardingIncomingVm(state: DestinationState, reason: strin
     proposeAbortOfHeldMigration(state, state.parameters);
   state.isDiscardRequested = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
-  state.logDecision('discarding', reason);
+  state.logDecision('discarding', `removing the incomplete copy: ${reason}`);
   state.enterPhase('discarding', reason);
   if (state.effectAwaitingEmbedder !== null) state.emit({ type: 'abandonProgram' });
   if (state.isVmProcessGone) return onDiscardDone(state, { ok: true, value: undefined });
@@ -92,7 +93,11 @@ export function discardIncomingVmNow(state: DestinationState): void {
 }
 
 export function onDiscardDone(state: DestinationState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.logDecision('discard failed', outcome.error.message);
+  if (!outcome.ok)
+    state.logDecision(
+      'discard failed',
+      `cannot remove the incomplete copy: ${outcome.error.message}`,
+    );
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
   state.failure = error;
   if (state.hasVmResumeFailed) {

@@ -29,7 +29,7 @@ export function onLinkDown(state: DestinationState, error: DwcpError, isRefusal:
   const hasNoPagesYet = state.phase === 'preparing' && !state.isReattaching;
   if (hasNoPagesYet || isRefusal || state.resumeGraceMs === 0)
     return beginDiscardingIncomingVm(state, error.message);
-  state.logDecision('interrupted', error.message);
+  state.logDecision('interrupted', `the migration waits for its link: ${error.message}`);
   awaitSourceReconnect(state);
 }
 

@@ -35,7 +35,7 @@ export function onPostcopyMemoryDone(state: DestinationState, outcome: Outcome<v
     return finishWhenCompared(state);
   }
   state.failure = outcome.error;
-  state.logDecision('postcopy broke', outcome.error.message);
+  state.logDecision('postcopy broke', `post-copy broke off: ${outcome.error.message}`);
   state.send({ type: 'migrationFailed', error: outcome.error });
   finishWhenCompared(state);
 }

@@ -44,7 +44,11 @@ export function deleteArrivalRecord(state: DestinationState): void {
  * because the agent cleans up leftover records when it next starts.
  */
 export function onArrivalRecordDeleted(state: DestinationState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.logDecision('record kept', outcome.error.message);
+  if (!outcome.ok)
+    state.logDecision(
+      'record kept',
+      `cannot delete the migration's record: ${outcome.error.message}`,
+    );
   if (state.phase === 'discarding') return finishMigration(state, resultOf(state));
   state.isRecordCleanupDone = true;
   finishWhenCompared(state);

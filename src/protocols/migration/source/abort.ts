@@ -64,7 +64,7 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
     state.pendingOperation === 'digests' ||
     state.pendingOperation === 'unfreeze' ||
     state.pendingOperation === 'persistFreeze';
-  state.logDecision('giving up', error.message);
+  state.logDecision('giving up', `giving up the migration: ${error.message}`);
   state.enterPhase('aborting', error.message);
   if (!hasOperationInFlight) abortAndResumeVm(state);
 }

@@ -164,7 +164,7 @@ export function onCutoverLogCheckDone(state: SourceState, outcome: Outcome<Owner
 
 function beginCutover(state: SourceState, hold: HeldMigrationState): void {
   hold.phases.enter('cuttingOver');
-  state.logDecision('cutover', 'the checks have passed');
+  state.logDecision('cutover', 'the cutover begins');
   if (state.phase === 'precopy') state.progressText = 'cutting over';
   answerCutoverRequest(state, succeeded(undefined));
   resumeHeldRounds(state);
@@ -199,7 +199,7 @@ function recordFailedCutover(
   });
   hold.cutoverRequestedAtUs = null;
   hold.cutoverRetryAtUs = state.nowUs + CUTOVER_RETRY_US;
-  state.logDecision('holding', hold.lastCutoverError.message);
+  state.logDecision('holding', `the migration is held again: ${hold.lastCutoverError.message}`);
   return hold.lastCutoverError;
 }
 

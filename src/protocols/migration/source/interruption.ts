@@ -62,7 +62,7 @@ export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusa
   state.isRoundInterrupted = true;
   state.logDecision(
     'interrupted',
-    `${error.message}; waiting for ${formatSeconds(reconnectGraceMs(state))} s`,
+    `the migration waits up to ${formatSeconds(reconnectGraceMs(state))} s for its link: ${error.message}`,
   );
   setReconnectGraceTimer(state);
 }
@@ -108,7 +108,10 @@ export function onLinkRestored(state: SourceState, peerRestarted: boolean): void
   }
   if (state.phase === 'reattaching') return repeatHashRequests(state);
   const linkOutageMs = (state.nowUs - linkOutage.sinceUs) / 1000;
-  state.logDecision('resumed', `the link was down for ${formatSeconds(linkOutageMs)} s`);
+  state.logDecision(
+    'resumed',
+    `the migration continues; the link was down for ${formatSeconds(linkOutageMs)} s`,
+  );
   state.send({ type: 'reattach' });
   if (PHASES_AFTER_FINAL_COPY.has(state.phase)) state.send({ type: 'copied' });
   if (state.phase === 'persistingFreeze' && state.isFreezeRecordDurable) announceVmFrozen(state);

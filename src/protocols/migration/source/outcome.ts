@@ -93,7 +93,7 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   state.isAbortProposalPending = false;
   if (!isAwaitingOutcome(state)) return;
   if (!outcome.ok) {
-    state.logDecision('log', outcome.error.message);
+    state.logDecision('log', `the migration's abort is not decided yet: ${outcome.error.message}`);
     return state.setTimer('ask', OUTCOME_QUERY_RETRY_US);
   }
   const { vm } = outcome.value;
@@ -135,7 +135,7 @@ export function onOwnershipApplied(state: SourceState, vm: VmOwnership | null): 
 function onCommitted(state: SourceState): void {
   if (state.isCommitted) return;
   const { to } = state.options;
-  state.logDecision('commit', `${to} owns the VM`);
+  state.logDecision('commit', `${to} now owns the VM`);
   state.isCommitted = true;
   state.failure = null;
   if (state.isPostcopy) {
@@ -249,7 +249,7 @@ export function onClaimedByOperator(state: SourceState, operator: string): void 
       hint: 'The VM runs at the source again.',
     },
   );
-  state.logDecision('claim', `operator ${operator}`);
+  state.logDecision('claim', `${operator} has claimed the VM for this host`);
   resumeFrozenVm(state);
 }
 
@@ -257,7 +257,7 @@ function onAborted(state: SourceState): void {
   const { code, message } =
     state.abortCause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
-  state.logDecision('abort', message);
+  state.logDecision('abort', `the migration was aborted: ${message}`);
   state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
     hint: `"${state.options.parameters.guestName}" runs at the source again; start the migration again.`,
   });

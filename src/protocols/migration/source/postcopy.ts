@@ -38,7 +38,7 @@ export function pauseForPostcopy(state: SourceState, reason: string): void {
 export function startPostcopyTransfer(state: SourceState): void {
   const { to } = state.options;
   state.enterPhase('switching', `${to} owns the VM, sending the device state`);
-  state.logDecision('postcopy', 'losing either host now loses the VM');
+  state.logDecision('postcopy', 'post-copy has begun; until it ends, the VM needs both hosts');
   state.pendingOperation = 'postcopy';
   state.emit({ type: 'postcopy' });
   if (state.options.isRestoredFrozen) askWhetherVmResumed(state);

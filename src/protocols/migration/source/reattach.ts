@@ -76,7 +76,7 @@ export function restartCopyFromScratch(state: SourceState, reason: string): void
   state.isReattaching = true;
   state.startOverReason = reason;
   state.startOverCount += 1;
-  state.logDecision('starting over', reason);
+  state.logDecision('starting over', `the copy starts over, because ${reason}`);
   state.enterPhase('reattaching', `starting the copy over, because ${reason}`);
   reopenTransfer(state);
 }
@@ -196,7 +196,7 @@ export function onPeerPageHashesCompared(state: SourceState, outcome: Outcome<nu
   state.isReattaching = false;
   state.cancelTimer('prepare');
   const reason = `${state.pagesAlreadyAtPeer} of ${pageCount} pages are at ${state.options.to} already`;
-  state.logDecision('regained', reason);
+  state.logDecision('regained', `the migration continues: ${reason}`);
   state.enterPhase('precopy', reason);
   startNextRound(state);
 }

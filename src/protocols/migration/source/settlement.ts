@@ -25,7 +25,7 @@ export function destroySource(state: SourceState): void {
   }
   state.cancelTimer('verify');
   const action = state.differentPages > 0 ? 'keeping' : 'removing';
-  state.enterPhase('releasing', `another host owns the VM, ${action} the source copy`);
+  state.enterPhase('releasing', `the VM has left this host; ${action} the source copy`);
   destroySourceWhenIdle(state);
 }
 
@@ -83,7 +83,10 @@ export function onSourceDestroyedOrResumed(
   if (state.pendingAbortError !== null && operation === 'unfreeze') return abortAndResumeVm(state);
   if (!outcome.ok) {
     // The VM is left as it is. Its record is kept, so a restarted agent tries again.
-    state.logDecision(`${operation} failed`, outcome.error.message);
+    state.logDecision(
+      `${operation} failed`,
+      `cannot clean up after the migration: ${outcome.error.message}`,
+    );
     state.failure = outcome.error;
     return finishMigration(state);
   }
@@ -99,7 +102,11 @@ export function onSourceDestroyedOrResumed(
 }
 
 export function onFreezeRecordDeleted(state: SourceState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.logDecision('record kept', outcome.error.message);
+  if (!outcome.ok)
+    state.logDecision(
+      'record kept',
+      `cannot delete the migration's record: ${outcome.error.message}`,
+    );
   finishMigration(state);
 }
 

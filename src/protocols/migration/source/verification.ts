@@ -204,6 +204,6 @@ function logFirstDifference(state: SourceState, region: number, result: VerifyRe
 export function onVerificationFailed(state: SourceState, error: DwcpError): void {
   if (state.phase === 'strictVerify') return beginAbort(state, error, true);
   state.verifyEndedEarlyReason = error.message;
-  state.logDecision('unverified', error.message);
+  state.logDecision('unverified', `the migration is not verified: ${error.message}`);
   destroySource(state);
 }
