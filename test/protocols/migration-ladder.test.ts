@@ -245,10 +245,17 @@ describe('escalation of convergence measures', () => {
     assert.equal(run(raised).decision.action, 'abort');
   });
 
+  it('takes the measures that slow no VM as early whether or not a throttle is allowed', () => {
+    const [allowed, forbidden] = [99, 0].map((throttlePercentMax) =>
+      run({ ...HOPELESS, codecGain: 3, throttlePercentMax }),
+    );
+    assert.deepEqual(forbidden?.left, allowed?.left);
+  });
+
   it('stops as soon as a measure helps', () => {
-    const compressed = run({ ...HOPELESS, codecGain: 3 });
+    const compressed = run({ ...HOPELESS, codecGain: 3, throttlePercentMax: 99 });
     assert.equal(compressed.decision.action, 'stopAndCopy');
-    assert.deepEqual(compressed.helps, [{ type: 'compress' }]);
+    assert.deepEqual(compressed.helps, [{ type: 'compress' }, { type: 'streams' }]);
     const slowed = run({ ...HOPELESS, throttlePercentMax: 99 });
     assert.equal(slowed.decision.action, 'stopAndCopy');
     assert.deepEqual(slowed.helps.slice(2), [{ type: 'throttle', percent: 95 }]);

@@ -22,9 +22,10 @@ function roundOf(round: number, scanMs: number, sendingMs: number) {
 function ending(scanMs: number, sendingMs: number) {
   const ladder = new ConvergenceLadder(LIMITS);
   for (let round = 1; ; round += 1) {
-    const { action } = ladder.decideAfterRound(roundOf(round, scanMs, sendingMs));
-    if (action === 'help') ladder.onConvergenceMeasureDone(succeeded(undefined));
-    else if (action !== 'round') return [action, ...ladder.steps];
+    let { action } = ladder.decideAfterRound(roundOf(round, scanMs, sendingMs));
+    while (action === 'help')
+      action = ladder.onConvergenceMeasureDone(succeeded(undefined)).next?.action ?? 'round';
+    if (action !== 'round') return [action, ...ladder.steps];
   }
 }
 

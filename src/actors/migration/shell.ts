@@ -21,6 +21,7 @@ import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
+import type { LinkShares } from './link-shares.ts';
 import { encodeRecordValue } from './records.ts';
 import { attachWarningsToReply, encodeMessage } from './wire.ts';
 import { decodeMessage } from './wire-decode.ts';
@@ -67,6 +68,7 @@ export type SessionLinkEvent =
 export interface SessionLink {
   readonly link: ActorRef<LinkCommand>;
   readonly bulk: BulkLink;
+  readonly shares: LinkShares;
 }
 
 /** The status that a migration's actor publishes. The node adds the two omitted fields. */

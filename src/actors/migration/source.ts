@@ -193,9 +193,10 @@ export class SourceSession {
   #sampleWritesIfDue(context: Context): void {
     const [meter, writes] = [this.#writeMeter, this.#outgoing?.writes];
     const { phase, hold } = this.#machine;
-    const { link } = this.#effectRunner;
-    if (!meter || !writes || !link || phase !== 'precopy' || hold?.isHeld) return;
-    if (!meter.onProgress(this.#report.progress, link.bulk, context.nowUs())) return;
+    const { link, migrationId } = this.#effectRunner;
+    if (!link || phase !== 'precopy' || hold?.isHeld) return;
+    const bytesPerSec = link.shares.claim(migrationId, context.nowUs());
+    if (!writes || !meter?.onProgress(this.#report.progress, bytesPerSec, context.nowUs())) return;
     const done = context.completion<WriteSample>((outcome) => ({
       type: 'writesSampled',
       meter,

@@ -1,7 +1,6 @@
 /** Samples a guest's writes during pre-copy, and has its hot pages sent last if that is worthwhile. */
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 import type { WriteSample } from '../../ports/memory.ts';
-import type { BulkLink } from '../../ports/transport.ts';
 import { type MeasuredWrites, peakLoad } from '../../protocols/migration/write-load.ts';
 import type { Outcome } from '../../util/errors.ts';
 
@@ -15,8 +14,6 @@ const REWRITTEN_SHARE_MIN = 0.5;
 /** Buffers make the wire look faster over a shorter time. */
 const LINK_RATE_WINDOW_US = 2_000_000;
 
-type MeteredLink = Pick<BulkLink, 'codecPolicy' | 'counters'>;
-
 export class WriteMeter {
   #sample: WriteSample | null = null;
   /** Stays set after a sample has failed. */
@@ -26,7 +23,6 @@ export class WriteMeter {
   #peakBytesPerSec = 0;
   #latestBytesPerSec = 0;
   #knownBytesPerSec = 0;
-  #firstBytes: { readonly own: number; readonly link: number } | null = null;
 
   constructor(nowUs: number) {
     this.#nextSampleAtUs = nowUs + FIRST_SAMPLE_AFTER_US;
@@ -39,12 +35,15 @@ export class WriteMeter {
     return this.#sample === null ? undefined : { ...this.#sample, linkBytesPerSec };
   }
 
-  /** Returns true if a sample is due. The caller takes it, and passes it to `onSampled`. */
-  onProgress(progress: TransferProgress, link: MeteredLink, nowUs: number): boolean {
+  /**
+   * Takes this migration's share of the link's known rate. Returns true if a sample is due: the
+   * caller takes it, and passes it to `onSampled`.
+   */
+  onProgress(progress: TransferProgress, knownBytesPerSec: number, nowUs: number): boolean {
     const { wireBytes, rawBytes, compressedPages } = progress;
     // The first pages only fill buffers, so the rate is measured from the next ones on.
     if (rawBytes === 0) return false;
-    this.#followKnownRate(wireBytes, link);
+    this.#knownBytesPerSec = knownBytesPerSec;
     this.#wire ??= { bytes: wireBytes, atUs: nowUs };
     const elapsedUs = Math.max(1, nowUs - this.#wire.atUs);
     this.#latestBytesPerSec = ((wireBytes - this.#wire.bytes) / elapsedUs) * 1e6;
@@ -68,14 +67,5 @@ export class WriteMeter {
     this.#nextSampleAtUs = nowUs + SAMPLE_INTERVAL_US[pace];
     this.#isSampling = false;
     return isBusy && measured.rewrittenShare >= REWRITTEN_SHARE_MIN;
-  }
-
-  /** Beside other migrations, this one can expect the share of the link that it has had so far. */
-  #followKnownRate(ownBytes: number, link: MeteredLink): void {
-    const [policy, linkBytes] = [link.codecPolicy(), link.counters().wireBytesSent];
-    this.#firstBytes ??= { own: ownBytes, link: linkBytes };
-    const first = this.#firstBytes;
-    const share = Math.min(1, (ownBytes - first.own) / Math.max(1, linkBytes - first.link));
-    this.#knownBytesPerSec = policy.kind === 'adaptive' ? share * (policy.wireBytesPerSec ?? 0) : 0;
   }
 }

@@ -4,6 +4,7 @@ import type { LinkMode } from '../../api.ts';
 import type { LinkBandwidthLimit } from '../../protocols/link/encoding.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkReport } from '../link/reports.ts';
+import { LinkShares } from '../migration/link-shares.ts';
 import type { SessionLink } from '../migration/shell.ts';
 import type { NodeView } from '../view/view.ts';
 
@@ -23,7 +24,7 @@ export class LinkTable {
 
   onLinkUp(report: LinkReport & { type: 'linkUp' }): SessionLink {
     const { peer, bulk, link, peerRestarted } = report;
-    const entry = { link, bulk };
+    const entry = { link, bulk, shares: new LinkShares(bulk) };
     this.#links.set(peer, entry);
     this.#view.links.set(peer, bulk);
     this.#view.linkProblemByPeer.delete(peer);

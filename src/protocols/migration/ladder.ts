@@ -8,8 +8,8 @@
  * 5. Switch to post-copy, if allowed.
  * 6. Abort. The VM keeps running on the source.
  *
- * While the throttle can still be tightened, `ThrottlePolicy` says when the first three are due.
- * Otherwise each measure waits until several rounds have stalled.
+ * `ThrottlePolicy` says when the first three are due, also for a VM that may not be throttled. The
+ * others follow once rounds have stalled in spite of those.
  *
  * No measure shortens the last dirty page scan. If only that breaks the downtime limit, it is added
  * to the limit, and the result says so.
@@ -18,10 +18,12 @@
 import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
+import { BURST_MEMORY_ROUNDS, BurstTracker } from './bursts.ts';
 import {
   type ConvergenceDecision,
   type ConvergenceInput,
   decideConvergence,
+  STALLED_ROUNDS_MAX,
 } from './convergence.ts';
 import { type DirtyBytesTrend, DirtyTrendTracker } from './dirty-trend.ts';
 import { type ThrottleAdvice, ThrottlePolicy } from './throttle.ts';
@@ -80,9 +82,14 @@ const DOWNTIME_HEADROOM_FACTOR = 1.1;
 
 /** A round must send at least this many bytes for its transfer rate to be meaningful. */
 const RATE_SAMPLE_BYTES_MIN = 2 ** 20;
+/** A single burst is forgotten sooner, so only bursts that recur lead to a throttle. */
+const ROUNDS_AWAITING_CALM_MAX = BURST_MEMORY_ROUNDS + 2;
 const POSTCOPY_STEP_TEXT = 'post-copy';
 
-export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'dataBytes' | 'elapsedUs'>;
+export type RoundRateSample = Pick<
+  RoundMeasurements,
+  'sentBytes' | 'dataBytes' | 'wireBytes' | 'elapsedUs'
+>;
 
 interface PendingConvergenceMeasure {
   readonly help: ConvergenceRemedy;
@@ -95,11 +102,9 @@ export class ConvergenceLadder {
   readonly #options: LadderOptions;
   #trend = new DirtyTrendTracker();
   readonly #remainingMeasures: ConvergenceRemedy[] = [{ type: 'compress' }, { type: 'streams' }];
-  /**
-   * Each measure that was taken ahead of a stall still excuses one, so that a VM that turns out to
-   * refuse the throttle gets as many rounds as if none were allowed.
-   */
-  #excusedStalls = 0;
+  readonly #bursts = new BurstTracker();
+  #roundsAwaitingCalm = 0;
+  #roundsSinceMeasure = Number.POSITIVE_INFINITY;
   #throttledRounds = 0;
   readonly #triedMeasureTexts: string[] = [];
   #pendingMeasure: PendingConvergenceMeasure | null = null;
@@ -134,18 +139,11 @@ export class ConvergenceLadder {
     this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
-    const { action, reason, etaMs } = decision;
+    const { action, reason, etaMs, scanMs, predictedDowntimeMs } = decision;
     const limitMs = this.#effectiveDowntimeLimitMs(round);
-    const fits = decision.predictedDowntimeMs <= limitMs;
-    if (action === 'round' && fits && trend.shouldAwaitDirtyDip)
-      this.#trend.countRoundAwaitingDirtyDip();
-    const withoutThrottle = (): LadderDecision =>
-      action === 'stalled'
-        ? this.#escalate(decision, () => this.#decide(round, trend))
-        : { action, reason, etaMs };
-    if (!this.throttle.canTighten && !isThrottled) return withoutThrottle();
-    const { scanMs, predictedDowntimeMs } = decision;
     const isScanOverLimit = scanMs > limitMs;
+    this.#roundsSinceMeasure += 1;
+    this.#trackBursts(measured, decision);
     const advice = this.throttle.advise({
       ...measured,
       round: round.round,
@@ -156,51 +154,93 @@ export class ConvergenceLadder {
       limitMs,
       isStalled: action === 'stalled',
     });
-    if (
-      action === 'stopAndCopy' ||
-      fits ||
-      (advice.percent === null && !this.throttle.canTighten) ||
-      (isScanOverLimit && this.#isScanTheBottleneck(decision))
-    )
-      return withoutThrottle();
-    return this.#follow(advice, decision, withoutThrottle);
+    if (action === 'stopAndCopy') {
+      const isLastRound = !measured.stopped && !measured.needsOnlyToFit;
+      return (isLastRound && this.#awaitCalm(decision, limitMs)) || { action, reason, etaMs };
+    }
+    if (predictedDowntimeMs <= limitMs) {
+      if (trend.shouldAwaitDirtyDip) this.#trend.countRoundAwaitingDirtyDip();
+      return anotherRound(decision);
+    }
+    const lastResort = (): LadderDecision =>
+      this.#takeLastResort(decision, () => this.#decide(round, trend));
+    if (isScanOverLimit && this.#isScanTheBottleneck(decision)) return lastResort();
+    return this.#follow(advice, decision, lastResort);
   }
 
   /** Takes every measure that does not slow the VM at once, and lets it work before a throttle. */
   #follow(
     advice: ThrottleAdvice,
     decision: ConvergenceDecision,
-    withoutThrottle: () => LadderDecision,
+    lastResort: () => LadderDecision,
   ): LadderDecision {
     const { isDoubtful, isPredicted, percent } = advice;
     const help = isDoubtful ? this.#remainingMeasures.shift() : undefined;
     if (help !== undefined) {
       return this.#ask(help, decision, (isTaken) => {
-        if (!isTaken) return this.#follow(advice, decision, withoutThrottle);
-        this.#excusedStalls += 1;
+        if (!isTaken) return this.#follow(advice, decision, lastResort);
+        this.#roundsSinceMeasure = 0;
         // Repeated pages travel cheaply only from the second encoded round on.
         if (help.type === 'compress') this.throttle.forgetRounds();
         // A prediction takes the best rate of the link, whose streams have been tuned all along.
         const mayWait = help.type === 'compress' || !isPredicted;
-        return this.#follow(
-          { ...advice, ...(mayWait && { percent: null }) },
-          decision,
-          withoutThrottle,
-        );
+        return this.#follow({ ...advice, ...(mayWait && { percent: null }) }, decision, lastResort);
       });
     }
-    if (percent === null)
-      return { action: 'round', reason: decision.reason, etaMs: decision.etaMs };
+    const withoutThrottle = (): LadderDecision => {
+      const hasStalled =
+        decision.action === 'stalled' && this.#roundsSinceMeasure >= STALLED_ROUNDS_MAX;
+      return hasStalled && !this.throttle.canTighten ? lastResort() : anotherRound(decision);
+    };
+    return percent === null
+      ? withoutThrottle()
+      : this.#askForThrottle(percent, decision, withoutThrottle);
+  }
+
+  #askForThrottle(
+    percent: number,
+    decision: ConvergenceDecision,
+    withoutThrottle: () => LadderDecision | null,
+  ): LadderDecision {
     return this.#ask({ type: 'throttle', percent }, decision, (isTaken) => {
       // A throttle that fails is lifted, and a stronger one would fail too.
       this.throttle.onApplied(isTaken ? percent : 0);
-      if (isTaken) {
-        this.#excusedStalls = 0;
-        return this.#awaitEffect();
-      }
-      this.throttle.ruleOut();
-      return withoutThrottle();
+      if (isTaken) this.#trend.resetStallCount();
+      else this.throttle.ruleOut();
+      return isTaken ? null : withoutThrottle();
     });
+  }
+
+  #trackBursts(measured: RoundMeasurements, decision: ConvergenceDecision): void {
+    const { round, sentBytes, wireBytes = sentBytes, elapsedUs } = measured;
+    const sample = this.#rateSampleFor(measured);
+    const wireBytesPerMs =
+      Math.max(1, sample.wireBytes ?? sample.sentBytes) / (sample.elapsedUs / 1000);
+    const cost = { wireBytes, ms: elapsedUs / 1000 };
+    this.#bursts.onRound(round, cost, wireBytesPerMs, this.throttle.speed);
+    const ms = decision.predictedDowntimeMs - decision.scanMs;
+    // A first round has other pages than the later ones, so it predicts a long round badly anyway.
+    if (round > 1 || ms <= this.#maxDowntimeMs)
+      this.#bursts.expect(round + 1, { wireBytes: ms * wireBytesPerMs, ms });
+  }
+
+  /**
+   * Puts the switchover off if a burst like a recent one would break the limit. Returns null to go
+   * ahead, also once neither waiting nor a throttle is left: a burst may come, but need not.
+   */
+  #awaitCalm(decision: ConvergenceDecision, limitMs: number): LadderDecision | null {
+    const { predictedDowntimeMs, scanMs } = decision;
+    const { speed, canTighten } = this.throttle;
+    const overrunMs = this.#bursts.worstOverrunMs(predictedDowntimeMs - scanMs, limitMs, speed);
+    const worstMs = predictedDowntimeMs + overrunMs;
+    if (worstMs <= limitMs) return null;
+    const reason = `a burst of writes like a recent one would need ${worstMs} ms of downtime, above the limit of ${limitMs} ms`;
+    const doubt = { ...decision, reason };
+    this.#roundsAwaitingCalm += 1;
+    if (this.#roundsAwaitingCalm <= ROUNDS_AWAITING_CALM_MAX) return anotherRound(doubt);
+    if (!canTighten) return null;
+    this.#roundsAwaitingCalm = 0;
+    return this.#askForThrottle(this.throttle.percentToCut(limitMs / worstMs), doubt, () => null);
   }
 
   #ask(
@@ -217,11 +257,6 @@ export class ConvergenceLadder {
     };
   }
 
-  #awaitEffect(): null {
-    this.#trend.resetStallCount();
-    return null;
-  }
-
   /** Judges a round of a held migration, for which no measure is taken. */
   evaluateHeldMigrationRound(measured: RoundMeasurements): ConvergenceDecision {
     const round = this.#withLinkRate(measured);
@@ -233,6 +268,7 @@ export class ConvergenceLadder {
   forgetRounds(): void {
     this.#trend = new DirtyTrendTracker();
     this.#throttledRounds = 0;
+    this.#bursts.forgetPrediction();
     this.throttle.forgetRounds();
   }
 
@@ -304,7 +340,7 @@ export class ConvergenceLadder {
     return this.#maxDowntimeMs + (this.#isScanTimeAddedToLimit ? scanMs : 0);
   }
 
-  #escalate(
+  #takeLastResort(
     stalledDecision: ConvergenceDecision,
     decideAgain: () => ConvergenceDecision,
   ): LadderDecision {
@@ -316,30 +352,17 @@ export class ConvergenceLadder {
       return { action, reason: `${step}: ${reason}`, etaMs };
     };
     const { maxDowntimeCeilingMs } = this.#options;
-    const hasMeasuresLeft =
-      this.#remainingMeasures.length + this.#excusedStalls > 0 ||
-      this.#maxDowntimeMs < maxDowntimeCeilingMs;
+    const mayRaiseLimit = this.#maxDowntimeMs < maxDowntimeCeilingMs;
     if (
       this.#isScanTheBottleneck(stalledDecision) &&
-      (scanMs > this.#maxDowntimeMs || !hasMeasuresLeft)
+      (scanMs > this.#maxDowntimeMs || !mayRaiseLimit)
     ) {
       this.#isScanTimeAddedToLimit = true;
       return retryWithNewLimit(
         `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
       );
     }
-    if (this.#excusedStalls > 0) {
-      this.#excusedStalls -= 1;
-      this.#trend.resetStallCount();
-      return { action: 'round', reason, etaMs };
-    }
-    const help = this.#remainingMeasures.shift();
-    if (help !== undefined) {
-      return this.#ask(help, stalledDecision, (isTaken) =>
-        isTaken ? this.#awaitEffect() : this.#escalate(stalledDecision, decideAgain),
-      );
-    }
-    if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
+    if (mayRaiseLimit) {
       const previousLimitMs = this.#maxDowntimeMs;
       const neededDowntimeMs = Math.ceil(bestRecentDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
       // The downtime limit is raised at most twice: first to just above the lowest recently
@@ -376,6 +399,10 @@ export class ConvergenceLadder {
       hint: `Allow more downtime (--max-downtime, or --max-downtime-ceiling to let dwcp raise it as needed)${throttleHint}, raise the bandwidth limit (--max-bandwidth), or lower the write rate in the guest.`,
     });
   }
+}
+
+function anotherRound({ reason, etaMs }: ConvergenceDecision): LadderDecision {
+  return { action: 'round', reason, etaMs };
 }
 
 function describeConvergenceMeasure(help: ConvergenceRemedy): string {

@@ -1,5 +1,5 @@
 /**
- * Decides whether a VM must be throttled, and by how much.
+ * Decides when a migration needs a measure to converge, and how far its VM must be throttled.
  *
  * A sample of the guest's writes predicts that after any round, also the first. Otherwise the proof
  * is a round that neither left fewer dirty bytes nor took less time than the one before, while the
@@ -72,6 +72,11 @@ export class ThrottlePolicy {
     return this.#percent;
   }
 
+  /** The share of its normal speed at which the guest runs. */
+  get speed(): number {
+    return 1 - this.#percent / 100;
+  }
+
   get canTighten(): boolean {
     return !this.#isRuledOut && this.#percent < this.#percentMax;
   }
@@ -89,7 +94,17 @@ export class ThrottlePolicy {
         : this.#adviseWhileThrottled(cost, dirtyRatio);
     this.#previous = { ...cost, hasFailed };
     this.#peakRemainingBytes = Math.max(this.#peakRemainingBytes, cost.remainingBytes);
-    return advice;
+    const mayChange = this.canTighten || (advice.percent ?? this.#percent) < this.#percent;
+    return {
+      ...advice,
+      isDoubtful: advice.isDoubtful || cost.isStalled,
+      percent: mayChange ? advice.percent : null,
+    };
+  }
+
+  /** The throttle that leaves at most `share` of the guest's writes, and makes a clear difference. */
+  percentToCut(share: number): number {
+    return this.#percentOfSpeed(this.speed * Math.min(share, 1 / ADJUSTMENT_FACTOR_MIN));
   }
 
   #adviseAtFullSpeed(cost: RoundCost, dirtyRatio: number, hasFailed: boolean): ThrottleAdvice {
@@ -163,12 +178,16 @@ export class ThrottlePolicy {
     const forLostWork = (LOST_WORK_FACTOR - 1) / Math.max(0, LOST_WORK_FACTOR * load - 1);
     const forAnswers = Math.min(RESPONSIVE_SPEED_MIN, UNRESPONSIVE_DIRTY_RATIO / load);
     const speed = Math.min(1, TARGET_DIRTY_RATIO / load, Math.max(forLostWork, forAnswers));
+    return this.#percentOfSpeed(speed);
+  }
+
+  #percentOfSpeed(speed: number): number {
     return Math.min(this.#percentMax, 100 - Math.floor(100 * speed));
   }
 
   /** The guest's load at full speed, judged by a round that left `dirtyRatio` of what it sent. */
   #loadOf(cost: RoundCost, dirtyRatio: number): number {
-    return (dirtyRatio * this.#writesPerDirtyPage(cost)) / (1 - this.#percent / 100);
+    return (dirtyRatio * this.#writesPerDirtyPage(cost)) / this.speed;
   }
 
   /**
