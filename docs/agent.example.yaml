@@ -3,6 +3,8 @@ id: host-a
 
 listen: 10.0.0.1:7000
 bulkPort: 7001
+advertise: null
+advertiseBulkPort: null
 
 peers:
   - { id: host-b, address: 10.0.0.2:7000 }
@@ -101,6 +103,7 @@ migrations:
   diskReferences: true
   maxCpuPercent: 0
   maxBandwidth: null
+  network: null
 
 qemu:
   binary: qemu-system-x86_64

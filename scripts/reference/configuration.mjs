@@ -33,6 +33,10 @@ const SECTIONS = {
     listen: 'Address for control connections from other hosts. Port 0 picks a free port.',
     bulkPort:
       'Port for migration data, on the same address. 0 picks a free port; set one behind a firewall.',
+    advertise:
+      'HOST or HOST:PORT at which the other hosts reach `listen`, as behind NAT. Null is `listen` itself.',
+    advertiseBulkPort:
+      'The port at that address that leads to `bulkPort`. Null is the same number.',
     dataDir: 'Durable state of this agent. It must survive reboots and must not be shared.',
     'qemu.binary': 'The QEMU to start.',
     'qemu.args': 'Arguments placed before those of each VM, such as `-L` paths.',

@@ -29,6 +29,14 @@ export interface AgentOptions {
   readonly voters: readonly string[];
   /** Further group options for a host's configuration. */
   readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
+  /** A host's addresses, asked at each start. Default: its name, with the usual ports. */
+  readonly addresses?: (
+    host: SimHost,
+  ) => Partial<
+    Pick<StartNodeOptions, 'listen' | 'advertise' | 'advertiseBulkPort' | 'migrationNetwork'>
+  >;
+  /** A host's address in a subnet: its name, a dot and any word. Default: it has none. */
+  readonly ownAddressIn?: (host: SimHost, subnet: string) => string | null;
   readonly onStarted: (host: SimHost, node: SpawnedNode, bulk: BulkTransport) => void;
   /**
    * Hosts that have no configured peers and are in no other host's configuration. They join by

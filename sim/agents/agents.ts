@@ -194,6 +194,7 @@ export class SimAgents {
         linkModeRules: modeRules,
         listen: { host: host.name, port: CONTROL_PORT },
         bulkPort: BULK_PORT,
+        ...this.#options.addresses?.(host),
         dataDir: dataDirOf(host),
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
@@ -235,6 +236,7 @@ export class SimAgents {
           isProcessAlive: ({ pid }) =>
             this.guests(host).liveProcesses.some((process) => process.pid === pid),
         },
+        ownAddressIn: (subnet) => this.#options.ownAddressIn?.(host, subnet) ?? null,
         cpuUsedUs: () => 0,
         capacity: () => ({
           freeMemoryBytes: GUEST_MEMORY_BYTES,

@@ -75,13 +75,14 @@ export function simBulk(given: SimBulkOptions): BulkTransport {
   };
   return {
     listen: (address, onStream) => {
-      const port = tcp.listen(host, address.port, (end) => {
+      const accept = (end: TcpEnd): void => {
         const stream = add('dialler', 'cubic');
         const chance = host.random('challenge');
         const challenge = Uint8Array.from({ length: CHALLENGE_BYTES }, () => chance.below(256));
         stream.accepted(end, challenge);
         onStream(stream);
-      });
+      };
+      const port = tcp.listen(host, address.port, accept, address.host);
       if (port === null) {
         const where = `${address.host}:${address.port}`;
         return failed(new DwcpError('ERR_DWCP_LISTEN', `${where} is taken`));

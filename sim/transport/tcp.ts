@@ -3,6 +3,7 @@ import type { SimHost, World } from '../world/world.ts';
 import { SEGMENT_OVERHEAD_BYTES, TcpEnd } from './tcp-end.ts';
 
 export interface TcpAddress {
+  /** A host's name. With a dot and a word after it, that host's address in a further network. */
   readonly host: string;
   readonly port: number;
 }
@@ -24,24 +25,25 @@ export class SimTcp {
   }
 
   /** The port that was bound, or null when it is taken. Port 0 picks a free one. */
-  listen(host: SimHost, port: number, accept: Accept): number | null {
+  listen(host: SimHost, port: number, accept: Accept, address: string = host.name): number | null {
     this.#ports += 1;
     const bound = port === 0 ? this.#ports : port;
-    const key = `${host.name}:${bound}`;
+    const key = `${address}:${bound}`;
     if (this.#listeners.has(key)) return null;
     this.#listeners.set(key, { host, accept });
     return bound;
   }
 
   unlisten(host: SimHost, port: number): void {
-    this.#listeners.delete(`${host.name}:${port}`);
+    for (const [key, listener] of [...this.#listeners])
+      if (listener.host === host && key.endsWith(`:${port}`)) this.#listeners.delete(key);
   }
 
   /** Calls `connected` with the new end, or with null if refused. Returns a cancel function. */
   dial(host: SimHost, address: TcpAddress, connected: (end: TcpEnd | null) => void): () => void {
     const { world } = this;
     const { network } = world;
-    const target = world.hostNamed(address.host);
+    const target = world.hostNamed(address.host.replace(/\..*/, ''));
     const key = `${address.host}:${address.port}`;
     let isOver = false;
     const finish = (end: TcpEnd | null): void => {

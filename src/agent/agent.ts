@@ -127,6 +127,8 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
   return {
     id: config.id,
     listen: config.listen,
+    advertise: config.advertise,
+    advertiseBulkPort: config.advertiseBulkPort,
     peers: config.peers.map(({ id, address, trustedNetwork }) => {
       return { id, ...address, ...(trustedNetwork === undefined ? {} : { trustedNetwork }) };
     }),
@@ -160,6 +162,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     diskReferences: config.migrations.diskReferences,
     maxCpuPercent: config.migrations.maxCpuPercent,
     migrationBandwidth: config.migrations.maxBandwidth,
+    migrationNetwork: config.migrations.network,
     qemu: config.qemu,
     libvirt: config.libvirt,
     guardSocket: config.guardSocket,

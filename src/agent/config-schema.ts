@@ -82,6 +82,8 @@ export const agentConfigSchema = z.strictObject({
   id: nodeId,
   listen: address,
   bulkPort: NODE_OPTIONS.bulkPort.default(0),
+  advertise: NODE_OPTIONS.advertise.optional(),
+  advertiseBulkPort: NODE_OPTIONS.advertiseBulkPort.optional(),
   peers: z
     .array(
       z.strictObject({
@@ -207,6 +209,7 @@ export const agentConfigSchema = z.strictObject({
       diskReferences: flag.default(true),
       maxCpuPercent: NODE_OPTIONS.maxCpuPercent.default(0),
       maxBandwidth: NODE_OPTIONS.migrationBandwidth.exactOptional(),
+      network: NODE_OPTIONS.migrationNetwork.exactOptional(),
     })
     .prefault({}),
   /**

@@ -12,6 +12,12 @@ import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import type { Fencing } from '../ports/vms.ts';
 import type { ActorDefinition } from './actor-definition.ts';
 
+/** An address at which other hosts connect to a host. */
+export interface DialledAddress {
+  readonly host: string;
+  readonly port?: number;
+}
+
 /**
  * The options of `startNode`. If it fails, it rejects with a `DwcpError` and leaves nothing
  * running. An option that is also one of the cluster's {@link Settings} overrides it on this host.
@@ -26,6 +32,10 @@ export interface StartNodeOptions {
    * `listen`. Default 0: the kernel chooses.
    */
   readonly bulkPort?: number;
+  /** Where the other hosts reach `listen`, as behind NAT. Default: its own address and port. */
+  readonly advertise?: DialledAddress | undefined;
+  /** The port at the address of `advertise` that leads to `bulkPort`. Default: the same number. */
+  readonly advertiseBulkPort?: number | undefined;
   /** The other hosts to connect to. */
   readonly peers: readonly PeerAddress[];
   /** The directory for the node's durable state. It is locked while the node runs. */
@@ -148,6 +158,8 @@ export interface StartNodeOptions {
   readonly allowPostcopy?: boolean | undefined;
   /** The default bandwidth limit of a migration, in bytes per second; default 0, unlimited. */
   readonly migrationBandwidth?: number | undefined;
+  /** The subnet that carries memory, disks and streams, such as `10.1.0.0/24`. With `off`, this host's links use the ordinary addresses. */
+  readonly migrationNetwork?: string | undefined;
   /** The CPU limit for sending, in percent of one core; default 0, unlimited. */
   readonly maxCpuPercent?: number;
   /**

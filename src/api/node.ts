@@ -20,6 +20,7 @@ import type { ActorAddress, ActorHandle, ActorType } from './actors.ts';
 import type { Documents, DocumentsOptions } from './documents.ts';
 import type { EachVmOptions } from './each-vm.ts';
 import type { ElectOptions, Term } from './elections.ts';
+import type { DialledAddress } from './node-options.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -88,10 +89,16 @@ export interface DwcpNode extends AsyncDisposable {
    */
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]>;
   /**
-   * Joins a cluster through the listening `address` of any member. The node must have been started
+   * Joins a cluster through the `address` of any member. The node must have been started
    * with `group.join`.
    */
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
+  /**
+   * Tells this host where a peer is now, after both have changed their addresses. It needs no quorum,
+   * and resolves once the address is stored. Without a port, that stays as it is. A peer that is
+   * connected keeps its address.
+   */
+  setPeerAddress(peer: string, address: DialledAddress): Promise<void>;
   /** Warnings for the operator: credentials that expire within 30 days, failing fence agents, VMs that ignore a stop, and VMs whose last writes go unchecked. */
   warnings(): readonly string[];
   /** What this host lacks for running its VMs: libvirt's hook, a mount, or control of a VM's process. */

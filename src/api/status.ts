@@ -235,6 +235,12 @@ export interface GuestStatus {
 /** The link to another host. */
 export interface PeerStatus {
   readonly id: string;
+  /** Where this host dials the peer's control port, as `HOST:PORT`. */
+  readonly address: string;
+  /** The subnet that carries memory to the peer; null unless the link uses a migration network. */
+  readonly migrationNetwork: string | null;
+  /** The peer's data port in that network, as `HOST:PORT`. */
+  readonly migrationAddress: string | null;
   readonly connected: boolean;
   readonly streams: number;
   readonly mode: LinkMode;

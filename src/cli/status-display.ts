@@ -26,6 +26,7 @@ export function describeStatus(status: AgentStatus, members: readonly GroupMembe
     [
       ...describeHeldMigrations(status.heldMigrations),
       ...peers.flatMap(describeLinkProblems),
+      ...describeMigrationNetwork(peers),
       ...describeOverrides(status.overriddenSettings),
       ...describeSlowDataPaths(status.guests),
     ],
@@ -145,6 +146,16 @@ function describeLinkProblems(peer: PeerStatus): readonly string[] {
   if (rdma.directFallback !== '')
     lines.push(`${id}: RDMA used ring buffers instead of zero-copy: ${rdma.directFallback}`);
   return lines;
+}
+
+function describeMigrationNetwork(peers: readonly PeerStatus[]): readonly string[] {
+  if (peers.every(({ migrationNetwork }) => migrationNetwork === null)) return [];
+  return peers.flatMap(({ id, streams, migrationNetwork, migrationAddress }) => {
+    if (streams === 0) return [];
+    return migrationNetwork === null
+      ? `${id}: migrations use the ordinary addresses`
+      : `${id}: migrations use the network ${migrationNetwork}, to ${migrationAddress}`;
+  });
 }
 
 const LINK_COLUMNS: Readonly<Record<string, (peer: PeerStatus) => string>> = {

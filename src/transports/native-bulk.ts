@@ -23,6 +23,7 @@ import { lastResolvedAddressOf } from './host-names.ts';
 import { engineEventError } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
 import { createNativeSharedStorage } from './native-storage.ts';
+import { listenHint } from './socket-errors.ts';
 
 const JOIN_MESSAGE_BYTES_MAX = 256;
 const THREADS_MAX = 64;
@@ -84,7 +85,7 @@ class NativeBulkTransport implements BulkTransport {
     if (typeof port === 'string') {
       return failed(
         new DwcpError('ERR_DWCP_LISTEN', `cannot listen on ${formatAddress(address)}`, {
-          hint: 'Choose an address of this host and a port that nobody else uses.',
+          hint: listenHint(port),
           errno: port,
         }),
       );

@@ -22,9 +22,10 @@ import type {
   RefusedConnections,
 } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { type Completion, type DwcpError, failed, succeeded } from '../util/errors.ts';
 import { lookupWithLastAnswer } from './host-names.ts';
 import { RefusalReporter } from './refusals.ts';
+import { unreachableError } from './socket-errors.ts';
 import { type ControlChannelLimits, TlsChannel } from './tls-channel.ts';
 import {
   connectionRejectedError,
@@ -32,9 +33,9 @@ import {
   dialTimeoutError,
   handshakeError,
   listenError,
-  peerUnreachableError,
   revokedError,
   VERIFY_ERROR_MESSAGES,
+  wrongHostError,
 } from './tls-errors.ts';
 
 /** Takes the connections that ask for another ALPN protocol, and authenticates them itself. */
@@ -233,14 +234,14 @@ interface DialOptions {
 }
 
 function dial(options: DialOptions): void {
-  const { credentials, channels, limits, address, expectedPeer, done } = options;
+  const { channels, limits, address, expectedPeer, done } = options;
   const socket = connect({
     secureContext: options.secureContext,
     rejectUnauthorized: true,
     host: address.host,
     port: address.port,
     lookup: lookupWithLastAnswer,
-    checkServerIdentity: (_host, { raw }) => checkPeerCertificate(raw, expectedPeer, credentials),
+    checkServerIdentity: (_host, { raw }) => checkPeerCertificate(raw, options),
   });
   const finish = (error: DwcpError | null): void => {
     clearTimeout(timer);
@@ -270,9 +271,7 @@ function dial(options: DialOptions): void {
       didPeerGiveUp ? dialTimeoutError(address, true) : dialError(address, expectedPeer, error),
     );
   });
-  socket.once('close', () =>
-    finish(peerUnreachableError(address, new Error('closed by the peer'))),
-  );
+  socket.once('close', () => finish(unreachableError(address, 'ECONNRESET')));
 }
 
 type PeerIdentification =
@@ -297,21 +296,14 @@ function identifyPeer(socket: TLSSocket, ownCredentials: Credentials): PeerIdent
 
 function checkPeerCertificate(
   raw: Buffer,
-  expectedPeer: string | null,
-  ownCredentials: Credentials,
+  { address, expectedPeer, credentials: ownCredentials }: DialOptions,
 ): Error | undefined {
   try {
     const certificate = new X509Certificate(raw);
     const found = nodeIdOf(certificate);
     if (ownCredentials.isRevoked(certificate)) return revokedError(expectedPeer ?? found);
     if (expectedPeer === null || found === expectedPeer) return undefined;
-    return new DwcpError(
-      'ERR_DWCP_IDENTITY',
-      `the TLS certificate at the address of a peer is for another host: expected node ${expectedPeer}, found ${found}`,
-      {
-        hint: 'Check the address of that peer in the configuration.',
-      },
-    );
+    return wrongHostError(address, expectedPeer, found);
   } catch (error) {
     return error as Error;
   }

@@ -2,6 +2,8 @@
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
+import { shell } from '../util/shell.ts';
+import { listenHint, unreachableError } from './socket-errors.ts';
 
 /** Plain messages for OpenSSL's verification codes. */
 export const VERIFY_ERROR_MESSAGES: Readonly<Record<string, string>> = {
@@ -24,10 +26,12 @@ export function dialError(
   cause: NodeJS.ErrnoException,
 ): DwcpError {
   if (cause instanceof DwcpError) return cause;
+  // A name with several addresses fails once for each.
+  if (cause instanceof AggregateError) return dialError(address, peer, cause.errors[0]);
   // A failed system call or a reset means that the peer is unreachable. Any other failure comes
   // from TLS, and is reported as a problem with the peer's identity.
   if (cause.syscall !== undefined || cause.code === 'ECONNRESET')
-    return peerUnreachableError(address, cause);
+    return unreachableError(address, cause.code ?? cause.message, cause);
   if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);
   return new DwcpError(
     'ERR_DWCP_IDENTITY',
@@ -37,7 +41,7 @@ export function dialError(
 }
 
 export function dialTimeoutError(address: HostPort, isTcpConnected: boolean): DwcpError {
-  if (!isTcpConnected) return peerUnreachableError(address, new Error('the connection timed out'));
+  if (!isTcpConnected) return unreachableError(address, 'ETIMEDOUT');
   // The certificates are the first packets of full size.
   const what = `${formatAddress(address)} accepts the connection, but the TLS handshake timed out: its agent hangs, or the network drops large packets`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
@@ -60,19 +64,17 @@ export function connectionRejectedError(code: ErrorCode, from: string, why: stri
   });
 }
 
-export function peerUnreachableError(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
-  const where = `${formatAddress(address)}`;
-  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${cause.message}`, {
-    hint: "Check that the peer's agent is running and that its port is open.",
-    cause,
-    ...(cause.code === undefined ? {} : { errno: cause.code }),
+export function wrongHostError(address: HostPort, expected: string, found: string): DwcpError {
+  const what = `another host answers at ${formatAddress(address)}: expected node ${expected}, found ${found}`;
+  return new DwcpError('ERR_DWCP_IDENTITY', what, {
+    hint: `If ${expected} has a new address, run: ${shell`dwcp host set-address ${expected}=ADDRESS`}. Otherwise check for a duplicate IP address, or a wrong port forwarding.`,
   });
 }
 
 export function listenError(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
   const where = `${formatAddress(address)}`;
   return new DwcpError('ERR_DWCP_LISTEN', `cannot listen on ${where}: ${cause.message}`, {
-    hint: 'Choose a free port and an address of this machine.',
+    hint: listenHint(cause.code),
     cause,
     ...(cause.code === undefined ? {} : { errno: cause.code }),
   });

@@ -78,6 +78,7 @@ test("a replica's message is sent while the link is up, and dropped while the li
     link,
     peerRestarted: false,
     protocolVersion: 2,
+    networkPath: () => null,
   } as const;
   router.tell(up);
   links.send('b', { raftMessage: {} });

@@ -9,6 +9,7 @@ import type { DwcpNode, MigrationSession } from '../../src/api/node.ts';
 import type {
   ClaimReceipt,
   ContentCacheCounters,
+  DialledAddress,
   GroupChange,
   GroupMember,
   GroupView,
@@ -68,6 +69,9 @@ export class FakeNode implements DwcpNode {
   peerList: PeerStatus[] = [
     {
       id: 'b',
+      address: '10.0.0.2:7000',
+      migrationNetwork: '10.1.0.0/24',
+      migrationAddress: '10.1.0.2:7001',
       connected: true,
       streams: 6,
       mode: 'datacenter',
@@ -180,6 +184,9 @@ export class FakeNode implements DwcpNode {
         vms: [],
       },
     ];
+  }
+  async setPeerAddress(peer: string, address: DialledAddress): Promise<void> {
+    this.calls.push(['setPeerAddress', peer, address]);
   }
   async joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
     this.calls.push(['joinGroup', address]);

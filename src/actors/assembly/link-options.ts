@@ -25,6 +25,7 @@ export function linksOptions(
     peers: peerAddressBook.opened().map((peer) => peerOptionsFor(options, peer)),
     controlListen: listen,
     bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
+    advertise: { ...options.advertise, bulkPort: options.advertiseBulkPort },
     streams: options.streams ?? NODE_DEFAULTS.streams,
     mode: options.linkMode ?? NODE_DEFAULTS.linkMode,
     modeRules: linkModeRulesWith(options.linkModeRules),

@@ -1,12 +1,15 @@
 /** Loads what a node has stored: its VMs and migrations, its peers and its cluster's log. */
 
-import type { PeerAddress } from '../../api.ts';
 import { succeeded } from '../../util/errors.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { mayHaveUnrecordedStops, upgradeDataDirectory } from '../compat/data-directory.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
-import { PeerAddressBook, readLearnedPeers } from '../membership/peer-address-book.ts';
+import {
+  PeerAddressBook,
+  readStoredPeers,
+  type StoredPeers,
+} from '../membership/peer-address-book.ts';
 import { VmEndReports } from '../node/custody/end-reports.ts';
 import { type RecoveredNodeState, recover } from '../node/recovery.ts';
 import { peerOptionsFor } from './link-options.ts';
@@ -33,13 +36,14 @@ export function* loadNodeState(
   const recovery = yield* call<RecoveredNodeState>((done) =>
     recover(storage, hypervisors, done, endReports ?? undefined),
   );
-  const storedPeers = yield* call<readonly PeerAddress[]>((done) =>
-    readLearnedPeers(storage, done),
+  const { learnedPeers, moves } = yield* call<StoredPeers>((done) =>
+    readStoredPeers(storage, done),
   );
   const peers = new PeerAddressBook({
     self: id,
     configured: options.peers,
-    learnedPeers: storedPeers.length > 0 ? storedPeers : (options.formerPeers ?? []),
+    learnedPeers: learnedPeers.length > 0 ? learnedPeers : (options.formerPeers ?? []),
+    moves,
     meshHostsMax: options.meshHostsMax,
     storage,
     linkOptionsFor: (peer) => peerOptionsFor(options, peer),

@@ -28,7 +28,7 @@ import type {
   VmOwner,
   Vms,
 } from '../../api.ts';
-import { NODE_DEFAULTS } from '../../api.ts';
+import { type DialledAddress, NODE_DEFAULTS } from '../../api.ts';
 import type { DomainHandle, Domains } from '../../ports/domains.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
@@ -51,7 +51,12 @@ import {
   vmsAwaitingRestart,
 } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { address as hostAndPort, nodeId, operatorName } from '../../util/input/schemas.ts';
+import {
+  dialledAddress,
+  address as hostAndPort,
+  nodeId,
+  operatorName,
+} from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { CallOptions, PendingCallObserver } from '../../util/pending-calls.ts';
 import { ActorCalls } from '../ask.ts';
@@ -171,7 +176,6 @@ export class RunningNode implements DwcpNode {
 
   ready(options: CallOptions = {}): Promise<void> {
     const { view, ownership } = this.#node;
-    // A dead peer that is the side that dials causes no error here.
     const isLinkUpOrFailed = ({ id }: PeerAddress): boolean =>
       view.links.has(id) ||
       view.linkProblemByPeer.has(id) ||
@@ -223,7 +227,9 @@ export class RunningNode implements DwcpNode {
       !peers.isConfigured(id) &&
       !log.machine.hosts.has(id) &&
       wasAbsentFromRecovery(log.machine, id);
-    return peers.opened().flatMap(({ id }) => (isRemoved(id) ? [] : peerStatus(view, id, mode)));
+    return peers
+      .opened()
+      .flatMap((peer) => (isRemoved(peer.id) ? [] : peerStatus(view, peer, mode)));
   }
 
   group(): GroupView {
@@ -248,6 +254,15 @@ export class RunningNode implements DwcpNode {
       address: validateInput(hostAndPort, 'the address', address),
       done,
     }));
+  }
+
+  setPeerAddress(peer: string, address: DialledAddress): Promise<void> {
+    const { peers, view } = this.#node;
+    return this.#calls.begin((done) => {
+      const accepted = validateInput(dialledAddress, 'the address', address);
+      if (view.links.has(peer)) done(succeeded(undefined));
+      else peers.setAddress(peer, accepted, done);
+    });
   }
 
   warnings(): readonly string[] {

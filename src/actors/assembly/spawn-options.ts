@@ -44,6 +44,8 @@ export interface SpawnNodeDependencies
   readonly storage: Storage;
   readonly control: ControlTransport;
   readonly bulk: BulkTransport;
+  /** This host's address in a subnet, or null. */
+  readonly ownAddressIn: (subnet: string) => string | null;
   readonly hypervisors: Hypervisors;
   readonly vms: VmHostServices;
   /** The optimizer for placement plans. If absent, only the heuristic search is used. */

@@ -21,6 +21,7 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { ListeningPorts } from '../link/options.ts';
 import type { LinkReport } from '../link/reports.ts';
 import { spawnLinks } from '../link/spawn.ts';
+import { advertisedAddressesOf } from '../link/transport.ts';
 import { HostAddressSync } from '../membership/host-address-sync.ts';
 import { membershipProtocol } from '../membership/membership.ts';
 import { OnDemandLinks } from '../membership/on-demand-links.ts';
@@ -271,9 +272,10 @@ function spawnActors(
     peers,
     hasRunEarlierRelease: includesEarlierRelease(opened.group.boot.cluster.history),
   };
+  const linkOptions = linksOptions(options, dependencies, peers);
   const onListening: Completion<ListeningPorts> = (ports) => {
     if (!ports.ok) return done(ports);
-    peers.setTransport(transport, { host: options.listen.host, port: ports.value.controlPort });
+    peers.setTransport(transport, advertisedAddressesOf(linkOptions, ports.value).control);
     addressSync.syncAddresses();
     done(
       succeeded({
@@ -283,18 +285,25 @@ function spawnActors(
       }),
     );
   };
-  const onIncomingConnection = (peer: string, address: HostPort): void => {
+  const onAddressAnnounced = (peer: string, address: HostPort, onlyIfKnown: boolean): void => {
     const { eraVoting, hosts } = log.machine;
     // Under PBFT, an incoming connection from a non-member must not add it to the known peers.
-    if (eraVoting.era.engine === 'raft' || hosts.get(peer) !== null)
+    const mayBecomePeer = eraVoting.era.engine === 'raft' || hosts.get(peer) !== null;
+    if (peers.has(peer) || (mayBecomePeer && !onlyIfKnown))
       peers.learnPeerAndOpenLink(peer, address);
   };
   const transport = spawnLinks(host, {
-    ...linksOptions(options, dependencies, peers),
+    ...linkOptions,
+    migrationNetwork: {
+      setting: () => settings.effective['migrations.network'],
+      isExempt: overrides['migrations.network'] === 'off',
+      ownAddressIn: dependencies.ownAddressIn,
+    },
     report,
     guard,
     onListening,
-    onAddressAnnounced: onIncomingConnection,
+    onAddressAnnounced,
+    mayBeUnknown: () => onDemandLinks.mayLackLinks,
     isNameTaken: (peer) => onDemandLinks.isNameTaken(peer),
     onUnlinkedPeerDial: (peer) => peers.acceptDialFrom(peer),
   });

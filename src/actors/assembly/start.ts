@@ -20,6 +20,7 @@ import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import type { DiskReserve } from '../../storage/disk-reserve.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { createLinkSampleStore } from '../../system/link-samples.ts';
+import { ownAddressIn } from '../../system/own-address.ts';
 import { lastResolvedAddressOf, resolveHost } from '../../transports/host-names.ts';
 import { FileStateStore } from '../../transports/state/file-state-store.ts';
 import type { SharedPortAlpnService } from '../../transports/tls-control.ts';
@@ -162,6 +163,7 @@ export async function startNodeFrom(
         }),
         openRaftLog: snapshotCarrier.serving(raftLog.open),
         capacity: dependencies.capacity,
+        ownAddressIn,
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };

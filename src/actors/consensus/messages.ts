@@ -107,7 +107,7 @@ export function noQuorumError({ group, problem, leader, missing }: ReplicaStatus
     hint:
       missing.length === 0
         ? 'The request may still be applied later. Check "dwcp status" before you repeat it.'
-        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later. If they are permanently lost: dwcp group recover --dry-run`,
+        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later. If they have new addresses, use "dwcp host set-address". If they are permanently lost: dwcp group recover --dry-run`,
   });
 }
 

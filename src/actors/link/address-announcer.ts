@@ -1,12 +1,12 @@
 /**
- * A call introduces two hosts that are not peers yet. The caller sends its listening address in a
+ * A call introduces two hosts, or tells a peer of a new address. The caller sends its address in a
  * single frame. The callee then opens a link to that address, which verifies the host's identity.
  */
 
 import { dwcp } from '#wire';
 import type { ControlChannel, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { address as addressForm } from '../../util/input/schemas.ts';
+import { isDiallable } from '../../util/input/address.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import { shell } from '../../util/shell.ts';
 import type { LinksOptions } from './options.ts';
@@ -28,19 +28,12 @@ export class AddressAnnouncer {
 
   /**
    * Asks the host at `address` to open a link back to `ownAddress`, and completes with that host's name.
-   * `peer` is the name to expect. It is null only when joining a cluster, as the name is unknown.
    */
-  call(
-    address: HostPort,
-    peer: string | null,
-    ownAddress: HostPort,
-    done: Completion<string>,
-  ): void {
+  join(address: HostPort, ownAddress: HostPort, done: Completion<string>): void {
     const { control, nodeId } = this.#options;
-    control.dial(address, peer, (outcome) => {
+    control.dial(address, null, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const channel = outcome.value;
-      const linkCall = { host: ownAddress.host, port: ownAddress.port, joins: peer === null };
       let isRefused = false;
       channel.subscribe((event) => {
         if (isRefused) return;
@@ -51,7 +44,7 @@ export class AddressAnnouncer {
         channel.close();
         done(failed(nameTakenError(nodeId, channel.peer)));
       });
-      channel.send(dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall }).finish());
+      sendCall(channel, { ...ownAddress, joins: true });
     });
   }
 
@@ -67,11 +60,15 @@ export class AddressAnnouncer {
       const at = this.#silentConnections.indexOf(channel);
       if (at >= 0) this.#silentConnections.splice(at, 1);
       if (event.type === 'closed') return;
-      const address = addressForm.safeParse(call).data ?? null;
-      if (address !== null && address.port !== 0) onAddressAnnounced(channel.peer, address);
+      if (call !== null && isDiallable(call))
+        onAddressAnnounced(channel.peer, { host: call.host, port: call.port }, call.onlyIfKnown);
       channel.close();
     });
   }
+}
+
+export function sendCall(channel: ControlChannel, linkCall: dwcp.ILinkCall): void {
+  channel.send(dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall }).finish());
 }
 
 /**
@@ -89,9 +86,7 @@ export function refuseIfNameTaken(
     { peer, code: 'ERR_DWCP_IDENTITY' },
     'refused: a joining host has the same name as a host of the cluster',
   );
-  channel.send(
-    dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall: { isNameTaken: true } }).finish(),
-  );
+  sendCall(channel, { isNameTaken: true });
   return true;
 }
 

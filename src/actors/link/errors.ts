@@ -1,24 +1,56 @@
 /** Errors for a link that is down or has no bulk streams, each with its remedy. */
+import type { HostPort } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { formatAddress } from '../../util/input/address.ts';
 
 /** The error for when this host dials the peer's bulk data port and no connection succeeds. */
 export function bulkPortUnreachableError(
   peer: string,
-  port: number,
+  { host, port }: HostPort,
+  network: string | undefined,
   why: DwcpError | null,
 ): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
-  const what = `no data connection for migrations: ${peer} is connected, but its migration data port ${port} could not be reached: ${reason}`;
+  const what = `no data connection for migrations: ${peer} is connected, but its migration data port ${port} could not be reached at ${describeHost(host, network)}: ${reason}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
-    hint: `Allow connections from this host to TCP port ${port} of ${peer} in the firewall. Set bulkPort on ${peer} to use a fixed port.`,
+    hint: `Allow connections from this host to TCP port ${port} of ${peer} in the firewall. ${furtherHint(peer, network)}`,
   });
 }
 
 /** The error for when the peer should dial this host's bulk data port and nothing arrives. */
-export function noInboundBulkError(peer: string, port: number): DwcpError {
-  const what = `no data connection for migrations: ${peer} is connected, but none of its data connections reached port ${port} of this host`;
+export function noInboundBulkError(
+  peer: string,
+  { host, port }: HostPort,
+  network: string | undefined,
+): DwcpError {
+  const what = `no data connection for migrations: ${peer} is connected, but none of its data connections reached port ${port} of this host at ${describeHost(host, network)}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
-    hint: `Allow connections from ${peer} to TCP port ${port} of this host in the firewall. Set bulkPort on this host to use a fixed port.`,
+    hint: `Allow connections from ${peer} to TCP port ${port} of this host in the firewall. ${furtherHint('this host', network)}`,
+  });
+}
+
+export function largePacketsError(peer: string, network: string): DwcpError {
+  const what = `the migration network ${network} carries small packets to ${peer}, but drops large ones`;
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
+    hint: 'Check that both hosts and every switch between them have the same MTU in that network.',
+  });
+}
+
+function describeHost(host: string, network: string | undefined): string {
+  return network === undefined ? host : `${host} in the migration network ${network}`;
+}
+
+function furtherHint(listener: string, network: string | undefined): string {
+  return network === undefined
+    ? `Set bulkPort on ${listener} to use a fixed port.`
+    : 'Check that the migration network is up. To migrate without it, set migrations.network to off.';
+}
+
+/** The error for when the peer takes this host's calls, and still does not dial it. */
+export function noCallBackError(peer: string, own: HostPort): DwcpError {
+  const what = `${peer} answers, but does not connect back to this host at ${formatAddress(own)}`;
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
+    hint: `"dwcp status" on ${peer} says why. Open TCP port ${own.port} in this host's firewall. Behind NAT, set advertise in its configuration to the forwarded address, and restart its agent.`,
   });
 }
 

@@ -6,10 +6,16 @@
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import { FEATURES_FOR_0_3_0 } from '../../protocols/compat/announcements.ts';
 import { ENCRYPTION_FEATURES, requiredFeaturesFor } from '../../protocols/link/encryption.ts';
-import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
+import {
+  type AdvertisedAddresses,
+  type LinkAgreement,
+  LinkHandshake,
+} from '../../protocols/link/handshake.ts';
 import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
+import type { NetworkOffer } from '../../protocols/link/network-path.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { contentCacheFeatures } from './content.ts';
+import type { MigrationNetwork } from './migration-network.ts';
 import type { LinksOptions, PeerOptions } from './options.ts';
 import { rdmaFeatures, requiredRdmaFeatures } from './rdma.ts';
 
@@ -17,7 +23,8 @@ export interface LinkOptions {
   readonly links: LinksOptions;
   readonly peer: PeerOptions;
   readonly incarnation: Uint8Array;
-  readonly bulkPort: number;
+  readonly advertised: AdvertisedAddresses;
+  readonly migrationNetwork: MigrationNetwork;
 }
 
 export class LinkHandshakeFactory {
@@ -28,8 +35,8 @@ export class LinkHandshakeFactory {
     this.#options = options;
   }
 
-  newHandshake(): LinkHandshake {
-    const { links, peer, incarnation, bulkPort } = this.#options;
+  newHandshake(peer: PeerOptions, network: NetworkOffer): LinkHandshake {
+    const { links, incarnation, advertised } = this.#options;
     const { rdma = null } = links;
     return new LinkHandshake({
       nodeId: links.nodeId,
@@ -47,7 +54,8 @@ export class LinkHandshakeFactory {
         ...requiredRdmaFeatures(rdma),
       ],
       keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
-      bulkListenAddress: { host: links.bulkListen.host, port: bulkPort },
+      advertised,
+      network,
       introduction: links.guard?.introduction(peer.id),
       checkIntroduction: (introduction) => {
         links.guard?.onIntroduction(peer.id, introduction);

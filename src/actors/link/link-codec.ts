@@ -87,9 +87,13 @@ export class LinkCodecSelector {
     this.#onRateUpdated(context);
   }
 
+  /** The streams may use another network from now on. */
+  forgetRate(): void {
+    this.#networkRate.markStale();
+  }
+
   sessionEnded(): void {
     this.#endProbe();
-    this.#networkRate.markStale();
     // A migration that ends while the link is down cannot call `endForcedEncoding`.
     this.#migrationIdsForcingEncoding.clear();
     this.#applyCodecPolicy();

@@ -19,27 +19,29 @@ import {
   type LinkHandshake,
   refusalEffects,
 } from '../../protocols/link/handshake.ts';
+import { type NetworkPath, parseNetworkOffer } from '../../protocols/link/network-path.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { isDiallable } from '../../util/input/address.ts';
 import type { Terminated } from '../host/system.ts';
 import { refuseIfNameTaken } from './address-announcer.ts';
 import { CONTENT_CACHE_FEATURE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
-  bulkPortUnreachableError,
   codecChangeRefusedError,
   linkLostError,
-  noInboundBulkError,
   peerNotReadingError,
   protocolViolationError,
 } from './errors.ts';
 import { LinkHandshakeFactory, type LinkOptions } from './handshake-factory.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
 import { LinkModeController } from './modes.ts';
+import type { PeerOptions } from './options.ts';
 import { LinkReportQueue } from './report-queue.ts';
 import { ReusableBulkLink } from './reusable-bulk-link.ts';
 import { LinkSession } from './session.ts';
+import { type NetworkOffers, StreamRouting } from './stream-routing.ts';
 import { LinkStreams } from './streams.ts';
 
 const LIVENESS_CHECK_INTERVAL_US = 1_000_000;
@@ -62,6 +64,7 @@ const UNDELIVERED_MESSAGES_MAX = 1024;
 export class Link {
   readonly #options: LinkOptions;
   readonly #peer: string;
+  #peerOptions: PeerOptions;
   readonly #isDialler: boolean;
   readonly #dialler: LinkDialler;
   readonly #reportQueue: LinkReportQueue;
@@ -77,8 +80,9 @@ export class Link {
     const { links, peer } = options;
     this.#options = options;
     this.#peer = peer.id;
+    this.#peerOptions = peer;
     this.#isDialler = links.nodeId < peer.id;
-    this.#dialler = new LinkDialler(links, peer);
+    this.#dialler = new LinkDialler(options);
     this.#reportQueue = new LinkReportQueue(links.report, peer.id);
     this.#modeController = new LinkModeController({
       links,
@@ -99,9 +103,16 @@ export class Link {
   start(context: LinkContext): void {
     context.setTimer('tick', context.nowUs() + LIVENESS_CHECK_INTERVAL_US, { type: 'tick' });
     if (this.#isDialler) this.#dial(context);
+    // Not at once, because this link may have been made for a connection that is in its mailbox.
+    else if (this.#makesCalls) context.setTimer('dial', context.nowUs(), { type: 'dial' });
+  }
+
+  get #makesCalls(): boolean {
+    return this.#options.links.onAddressAnnounced !== undefined;
   }
 
   close(): void {
+    this.#dialler.closeLastCall();
     this.#session?.close(null);
     this.#session = null;
     this.#bulk.close();
@@ -139,9 +150,12 @@ export class Link {
       case 'dial':
         return this.#dial(context);
       case 'dialled':
-        this.#dialler.onDialResult();
-        if (message.outcome.ok) return this.#open(message.outcome.value, context);
-        return this.#fail(message.outcome.error, context);
+        return this.#onDialled(message.attempt, message.outcome, context);
+      case 'moved':
+        this.#peerOptions = message.peer;
+        this.#dialler.abandon();
+        this.#dialler.resetBackoff();
+        return this.#dial(context);
       case 'accepted':
         return this.#accept(message.channel, context);
       case 'control':
@@ -154,9 +168,12 @@ export class Link {
         this.#session.established?.streams.onStreamJoined(message.lane, message.stream, context);
         this.#session.hadStream = true;
         this.#markLinkUp(this.#session, context);
-        return this.#reportQueue.reportStreamProblem(null, context);
+        return this.#checkPackets(context);
+      case 'checkPackets':
+        return this.#checkPackets(context);
       case 'streamTrouble':
-        if (message.session === this.#session?.number) this.#session.streamError = message.error;
+        if (message.session === this.#session?.number && this.#session.established !== null)
+          this.#session.established.routing.streamError = message.error;
         return;
       case 'pollStreams':
         if (message.session !== this.#session?.number) return;
@@ -201,7 +218,20 @@ export class Link {
     // Delay the dial while earlier messages from this link still wait for the node actor, because a
     // new connection would only add to that backlog.
     if (this.#reportQueue.waiting > 0) this.#dialler.scheduleDial(context);
-    else this.#dialler.dial(context);
+    else this.#dialler.dial(this.#peerOptions, context);
+  }
+
+  #onDialled(attempt: number, outcome: Outcome<ControlChannel>, context: LinkContext): void {
+    if (!this.#dialler.onDialResult(attempt)) {
+      if (outcome.ok) outcome.value.close();
+    } else if (!this.#isDialler) {
+      const error = this.#dialler.call(outcome, context);
+      if (error !== null) this.#reportQueue.reportStillDown(error, context);
+    } else if (outcome.ok) {
+      this.#open(outcome.value, context);
+    } else {
+      this.#fail(outcome.error, context);
+    }
   }
 
   #accept(channel: ControlChannel, context: LinkContext): void {
@@ -217,10 +247,12 @@ export class Link {
 
   #open(channel: ControlChannel, context: LinkContext): void {
     this.#lastSessionNumber += 1;
-    const handshake = this.#handshakeFactory.newHandshake();
+    this.#dialler.abandon();
+    const firstOffer = this.#options.migrationNetwork.offer(context.nowUs());
+    const handshake = this.#handshakeFactory.newHandshake(this.#peerOptions, firstOffer);
     const session = new LinkSession(
       this.#lastSessionNumber,
-      { channel, handshake },
+      { channel, handshake, firstOffer },
       context.nowUs(),
     );
     this.#session = session;
@@ -265,7 +297,10 @@ export class Link {
   }
 
   #establish(session: LinkSession, agreement: LinkAgreement, context: LinkContext): void {
-    const { links, peer } = this.#options;
+    const [{ links }, peer] = [this.#options, this.#peerOptions];
+    const { control } = agreement.peerAddresses;
+    if (isDiallable(control))
+      context.effect(() => links.onAddressAnnounced?.(peer.id, control, true));
     const bulk = this.#bulk.openOrReuseForSession(session.channel, agreement);
     if (agreement.features.includes(CONTENT_CACHE_FEATURE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
@@ -275,12 +310,30 @@ export class Link {
       { ...shared, key, bulk, agreement, isDialler: this.#isDialler },
       context.nowUs(),
     );
-    session.established = { agreement, bulk, streams };
-    streams.start(context);
+    const routing = new StreamRouting(this.#options, bulk, streams);
+    session.established = { agreement, bulk, streams, routing };
+    this.#routeStreams(session, { own: session.firstOffer, peer: agreement.peerNetwork }, context);
     this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
-    this.#scheduleStreamCheck(context.nowUs() + NO_STREAM_TIMEOUT_US, session, context);
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
     this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
+  }
+
+  /** Tells the peer if the setting or this host's address in that network has changed. */
+  #reviewMigrationNetwork(session: LinkSession, context: LinkContext): void {
+    const own = session.established?.routing.changedOwnOffer(context.nowUs()) ?? null;
+    if (own === null) return;
+    this.#routeStreams(session, { own }, context);
+    this.#send(session, { from: 'link', to: 'link', linkNetwork: own }, context);
+  }
+
+  #routeStreams(session: LinkSession, offers: Partial<NetworkOffers>, context: LinkContext): void {
+    const path = session.established?.routing.update(offers, context) ?? null;
+    if (path === null) return;
+    session.hadStream = false;
+    this.#modeController.codecSelector.forgetRate();
+    // The check also brings the link up, which need not wait for streams that cannot come.
+    const waitUs = path.type === 'none' && !path.mayPass ? 0 : NO_STREAM_TIMEOUT_US;
+    this.#scheduleStreamCheck(context.nowUs() + waitUs, session, context);
   }
 
   #onStreamJoin(join: StreamJoin, context: LinkContext): void {
@@ -310,22 +363,26 @@ export class Link {
       session,
       context,
     );
-    const { agreement, bulk } = session.established;
+    const { streams, bulk, routing } = session.established;
     // A stream that was lost since the last check gets until the next one to reconnect.
     const { hadStream } = session;
     session.hadStream = bulk.counters().streams > 0;
-    if (hadStream || session.hadStream) return;
+    if (streams.path?.type !== 'none' && (hadStream || session.hadStream)) return;
     if (!this.#options.links.needsBulkStream) this.#markLinkUp(session, context);
     if (this.#session !== session) return;
-    const error = this.#isDialler
-      ? bulkPortUnreachableError(this.#peer, agreement.peerBulkAddress.port, session.streamError)
-      : noInboundBulkError(this.#peer, this.#options.bulkPort);
-    this.#reportQueue.reportStreamProblem(error, context);
+    this.#reportQueue.reportStreamProblem(routing.whyNoStream(), context);
+  }
+
+  #checkPackets(context: LinkContext): void {
+    if (this.#session?.isUp !== true || this.#session.established === null) return;
+    const { bulk, routing } = this.#session.established;
+    if (bulk.counters().streams === 0) routing.stopProbing();
+    else this.#reportQueue.reportStreamProblem(routing.checkPackets(context), context);
   }
 
   #markLinkUp(session: LinkSession, context: LinkContext): void {
     if (session.isUp || session.established === null) return;
-    const { agreement, bulk } = session.established;
+    const { agreement, bulk, streams } = session.established;
     session.isUp = true;
     this.#loggedRefusalCode = null;
     this.#dialler.resetBackoff();
@@ -333,7 +390,11 @@ export class Link {
     this.#handshakeFactory.recordPeerIncarnation(agreement);
     const { peerRestarted, version: protocolVersion } = agreement;
     const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted };
-    this.#reportQueue.tell({ type: 'linkUp', ...linkUpFields, protocolVersion }, context);
+    const networkPath = (): NetworkPath | null => streams.path;
+    this.#reportQueue.tell(
+      { type: 'linkUp', ...linkUpFields, protocolVersion, networkPath },
+      context,
+    );
     const earlyEnvelopes = session.earlyEnvelopes;
     session.earlyEnvelopes = [];
     for (const envelope of earlyEnvelopes) this.#reportEnvelope(session, envelope, context);
@@ -371,6 +432,8 @@ export class Link {
       this.#send(session, { from: 'link', to: 'link', linkPong: linkPing }, context);
     } else if (linkPong) {
       session.onPong(context.nowUs());
+    } else if (envelope.linkNetwork) {
+      this.#routeStreams(session, { peer: parseNetworkOffer(envelope.linkNetwork) }, context);
     } else if (laneRequest) {
       session.established?.streams.applyLaneRequest(laneRequest, context);
     } else if (
@@ -422,7 +485,8 @@ export class Link {
     }
     if (session.established === null || this.#endSessionIfRefused(session, context)) return;
     if (session.isPingDue(nowUs) && !session.ping(nowUs))
-      this.#fail(peerNotReadingError(this.#peer), context);
+      return this.#fail(peerNotReadingError(this.#peer), context);
+    this.#reviewMigrationNetwork(session, context);
   }
 
   #tuneStreams(context: LinkContext): void {
@@ -454,6 +518,6 @@ export class Link {
     this.#modeController.end(context);
     session?.close(context);
     this.#reportQueue.reportLinkDown(error, session?.isUp === true, context);
-    if (this.#isDialler) this.#dialler.scheduleDial(context);
+    if (this.#isDialler || this.#makesCalls) this.#dialler.scheduleDial(context);
   }
 }

@@ -2,13 +2,20 @@
 import type { ControlChannel, ControlEvent } from '../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext, Terminated } from '../host/system.ts';
+import type { PeerOptions } from './options.ts';
 import type { LinkCommand } from './reports.ts';
 import type { StreamEventRelay } from './stream-event-relay.ts';
 
 export type LinkMessage =
   | LinkCommand
   | { readonly type: 'dial' }
-  | { readonly type: 'dialled'; readonly outcome: Outcome<ControlChannel> }
+  /** The peer has another address. A connection that is open stays open. */
+  | { readonly type: 'moved'; readonly peer: PeerOptions }
+  | {
+      readonly type: 'dialled';
+      readonly attempt: number;
+      readonly outcome: Outcome<ControlChannel>;
+    }
   /** If the link's mailbox is full, the transport closes the channel and the peer dials again. */
   | { readonly type: 'accepted'; readonly channel: ControlChannel }
   | { readonly type: 'control'; readonly session: number; readonly event: ControlEvent }
@@ -30,6 +37,7 @@ export type LinkMessage =
   | { readonly type: 'pollStreams'; readonly session: number }
   | { readonly type: 'tuneStreams' }
   | { readonly type: 'pollProbe' }
+  | { readonly type: 'checkPackets' }
   | { readonly type: 'mode'; readonly what: 'sample' | 'late' | 'poll' }
   | { readonly type: 'flush' };
 

@@ -10,6 +10,7 @@ import type { ModeThresholds } from '../../protocols/link/mode-classifier.ts';
 import type { ModeChangeLimits, ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
+import type { MigrationNetworkOptions } from './migration-network.ts';
 import type { RdmaPlan } from './rdma.ts';
 import type { LinkReport } from './reports.ts';
 
@@ -21,6 +22,14 @@ export interface LinksOptions {
   readonly bulk: BulkTransport;
   readonly controlListen: HostPort;
   readonly bulkListen: HostPort;
+  /** What peers are told instead of the addresses and ports above. */
+  readonly advertise?: {
+    readonly host?: string | undefined;
+    readonly port?: number | undefined;
+    readonly bulkPort?: number | undefined;
+  };
+  /** If absent, bulk streams always use the addresses above. */
+  readonly migrationNetwork?: MigrationNetworkOptions;
   /** Bulk streams per peer. `auto` adds streams while they help. */
   readonly streams: number | 'auto';
   readonly congestionControl: CongestionControl | 'auto';
@@ -38,10 +47,12 @@ export interface LinksOptions {
   /** Logs the decisions that links make on their own, such as mode changes. */
   readonly log?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /**
-   * Called when a host certified by our CA, but not yet a peer, announces its address. If absent,
-   * such calls are refused.
+   * Called when a host certified by our CA announces its address. With `onlyIfKnown`, it does not ask
+   * to become a peer. If absent, this host neither makes nor takes such calls.
    */
-  readonly onAddressAnnounced?: (peer: string, address: HostPort) => void;
+  readonly onAddressAnnounced?: (peer: string, address: HostPort, onlyIfKnown: boolean) => void;
+  /** Whether a host that is called may not know this one yet, and should accept it anyway. */
+  readonly mayBeUnknown?: () => boolean;
   /**
    * Whether the name `peer` is already used by a cluster member. A joining host with that name is
    * refused.

@@ -12,6 +12,7 @@ export class LinkReportQueue {
   readonly #queuedReports: LinkReport[] = [];
   readonly #peer: string;
   #lastFailureCode: string | null = null;
+  #lastFailureMessage: string | null = null;
   #reportedStreamProblem: string | null = null;
 
   constructor(node: ActorRef<LinkReport>, peer: string) {
@@ -40,18 +41,25 @@ export class LinkReportQueue {
   }
 
   /**
-   * Reports that the connection to the peer ended or could not be made. Repeats of the same failure
-   * to connect are dropped.
+   * Reports that the connection to the peer ended or could not be made. A repeated failure to
+   * connect only updates the reason.
    */
   reportLinkDown(error: DwcpError, wasUp: boolean, context: LinkContext): void {
     this.#reportedStreamProblem = null;
-    if (!wasUp && this.#lastFailureCode === error.code) return;
+    if (!wasUp && this.#lastFailureCode === error.code) return this.reportStillDown(error, context);
+    this.#lastFailureMessage = error.message;
     const isIdentityError = error.code === 'ERR_DWCP_IDENTITY';
     // If a working link was closed because the peer's certificate became invalid, do not suppress
     // the next identity error. That error shows whether the peer has got a new certificate.
     this.#lastFailureCode = wasUp && isIdentityError ? null : error.code;
     const isRefusal = !wasUp && isIdentityError;
     this.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);
+  }
+
+  reportStillDown(error: DwcpError, context: LinkContext): void {
+    if (error.message === this.#lastFailureMessage) return;
+    this.#lastFailureMessage = error.message;
+    this.tell({ type: 'linkStillDown', peer: this.#peer, error }, context);
   }
 
   /** Called when the link comes up, so that an earlier problem is reported again if it returns. */

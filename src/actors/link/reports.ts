@@ -6,6 +6,7 @@ import type { dwcp } from '#wire';
 import type { LinkMode, LinkModeChange } from '../../api.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { LinkBandwidthLimit } from '../../protocols/link/encoding.ts';
+import type { NetworkPath } from '../../protocols/link/network-path.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
@@ -22,6 +23,8 @@ export type LinkReport =
       /** True when the peer's process changed since the last link, so its volatile state is gone. */
       readonly peerRestarted: boolean;
       readonly protocolVersion: number;
+      /** The network that the bulk streams use now. */
+      readonly networkPath: () => NetworkPath | null;
     }
   /** `isRefusal`: the peer was reached, but an identity check failed. */
   | {
@@ -30,6 +33,8 @@ export type LinkReport =
       readonly error: DwcpError;
       readonly isRefusal?: boolean;
     }
+  /** The link is still down, and more is known about why. */
+  | { readonly type: 'linkStillDown'; readonly peer: string; readonly error: DwcpError }
   /** The peer answers, but no bulk stream is up. Sent once per reason, and with null on recovery. */
   | { readonly type: 'linkTrouble'; readonly peer: string; readonly error: DwcpError | null }
   | { readonly type: 'linkMode'; readonly peer: string; readonly status: LinkModeStatus }

@@ -3,9 +3,10 @@
 import { dwcp } from '#wire';
 import type { BulkLink, ControlChannel } from '../../ports/transport.ts';
 import type { LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
-import type { DwcpError } from '../../util/errors.ts';
+import type { NetworkOffer } from '../../protocols/link/network-path.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import type { LinkContext } from './messages.ts';
+import type { StreamRouting } from './stream-routing.ts';
 import type { LinkStreams } from './streams.ts';
 
 /** What a session has once its handshake is complete: the agreed features and the data streams. */
@@ -13,6 +14,7 @@ export interface EstablishedSession {
   readonly agreement: LinkAgreement;
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
+  readonly routing: StreamRouting;
 }
 
 const INITIAL_FAST_PING_COUNT = 15;
@@ -22,13 +24,13 @@ export class LinkSession {
   readonly number: number;
   readonly channel: ControlChannel;
   readonly handshake: LinkHandshake;
+  /** What this host's hello says about its migration network. */
+  readonly firstOffer: NetworkOffer;
   established: EstablishedSession | null = null;
   /** The link has been reported as up. */
   isUp = false;
   /** A bulk stream was connected at the last check, or has joined since. */
   hadStream = false;
-  /** The error of the last bulk stream that failed to join. */
-  streamError: DwcpError | null = null;
   /** Messages that the peer sent before the link was up here. They are delivered then. */
   earlyEnvelopes: dwcp.Envelope[] = [];
   lastContactUs: number;
@@ -42,12 +44,13 @@ export class LinkSession {
 
   constructor(
     number: number,
-    dependencies: { readonly channel: ControlChannel; readonly handshake: LinkHandshake },
+    dependencies: Pick<LinkSession, 'channel' | 'handshake' | 'firstOffer'>,
     nowUs: number,
   ) {
     this.number = number;
     this.channel = dependencies.channel;
     this.handshake = dependencies.handshake;
+    this.firstOffer = dependencies.firstOffer;
     this.lastContactUs = nowUs;
   }
 
@@ -96,6 +99,7 @@ export class LinkSession {
    */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
+    this.established?.routing.stopProbing();
     this.channel.close();
     // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);

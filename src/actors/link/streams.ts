@@ -5,10 +5,11 @@
  * count, so the other side sends it requests.
  */
 import type { dwcp } from '#wire';
-import type { BulkDialOptions, BulkLink } from '../../ports/transport.ts';
+import type { BulkDialOptions, BulkLink, HostPort } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { LaneMeter } from '../../protocols/link/lane-meter.ts';
 import type { LinkSettings } from '../../protocols/link/mode-settings.ts';
+import type { NetworkPath } from '../../protocols/link/network-path.ts';
 import {
   StreamCountTuner,
   type StreamTunerEffect,
@@ -18,6 +19,7 @@ import {
   type JoinKey,
   verifyJoinRequest,
 } from '../../protocols/link/stream-join.ts';
+import { isWildcardAddress } from '../../util/input/address.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { LinkContext, StreamJoin } from './messages.ts';
 import type { LinksOptions, PeerOptions } from './options.ts';
@@ -59,6 +61,7 @@ export class LinkStreams {
   #streamCountTuner: StreamCountTuner | null;
   #settings: LinkSettings;
   readonly #meter: LaneMeter;
+  #path: NetworkPath | null = null;
   #lastLaneNumber = 0;
   /** Whether we have already warned that the kernel lacks the congestion control algorithm. */
   #hasWarnedOfCongestionControl = false;
@@ -70,9 +73,23 @@ export class LinkStreams {
     this.#streamCountTuner = streamCountTunerFor(options.settings);
   }
 
-  start(context: LinkContext): void {
+  /** Null until `usePath`. */
+  get path(): NetworkPath | null {
+    return this.#path;
+  }
+
+  /**
+   * Opens the streams, or replaces them. Transfers continue on the new ones. The accepting side
+   * leaves that to the peer, whose new streams may have arrived already.
+   */
+  usePath(path: NetworkPath, context: LinkContext): void {
     const { isDialler } = this.#options;
-    for (let index = 0; isDialler && index < this.#settings.streams.start; index += 1)
+    this.#path = path;
+    if (!isDialler && path.type !== 'none') return;
+    this.stop(context);
+    for (const lane of [...this.#lanes.keys()]) this.#forgetLane(lane);
+    if (path.type === 'none') return;
+    for (let index = 0; index < this.#settings.streams.start; index += 1)
       this.#dial(index, context);
   }
 
@@ -80,7 +97,7 @@ export class LinkStreams {
   tune(settings: LinkSettings, context: LinkContext): void {
     this.#settings = settings;
     this.#streamCountTuner = streamCountTunerFor(settings);
-    if (!this.#options.isDialler) return;
+    if (!this.#options.isDialler || this.#path?.type === 'none') return;
     const { start, max } = settings.streams;
     const reason = `the link is in mode ${settings.mode}`;
     while (this.#lanes.size < start) this.#addLane(reason, context);
@@ -93,7 +110,8 @@ export class LinkStreams {
     const outcome = verifyJoinRequest(key, peer.id, challenge, message);
     if (!outcome.ok) return inbox.stream.close();
     const { nonce, streamIndex } = outcome.value;
-    if (isDialler || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
+    if (isDialler || this.#path?.type === 'none' || this.#lanes.size >= STREAMS_MAX)
+      return inbox.stream.close();
     inbox.stream.sendJoin(encodeJoinAccept(key, challenge, nonce));
     const { congestionControl } = this.#settings;
     const options = { ...this.#commonStreamOptions(context), inbox, congestionControl };
@@ -188,7 +206,7 @@ export class LinkStreams {
   }
 
   #addLane(reason: string, context: LinkContext): void {
-    if (this.#lanes.size >= this.#settings.streams.max) return;
+    if (this.#path?.type === 'none' || this.#lanes.size >= this.#settings.streams.max) return;
     const usedStreamIndexes = new Set(
       [...this.#lanes.values()].map(({ streamIndex }) => streamIndex),
     );
@@ -217,14 +235,19 @@ export class LinkStreams {
     context.effect(() => links.log?.(fields, reason));
   }
 
-  #dialOptions(): BulkDialOptions {
+  /** The peer's data port. */
+  get peerAddress(): HostPort {
     const { peer, agreement } = this.#options;
-    const { host, port } = agreement.peerBulkAddress;
+    const { host, port } =
+      this.#path?.type === 'migration' ? this.#path.peer : agreement.peerAddresses.bulk;
     // If the peer listens on a wildcard address, dial the address of its control channel.
-    const isAnyAddress = ['', '0.0.0.0', '::'].includes(host);
+    return { host: isWildcardAddress(host) ? peer.address.host : host, port };
+  }
+
+  #dialOptions(): BulkDialOptions {
     return {
-      address: { host: isAnyAddress ? peer.address.host : host, port },
-      localAddress: null,
+      address: this.peerAddress,
+      localAddress: this.#path?.type === 'migration' ? this.#path.own.host : null,
       congestionControl: this.#settings.congestionControl,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
     };

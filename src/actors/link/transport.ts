@@ -8,15 +8,18 @@ import type {
   HostPort,
   RefusedConnections,
 } from '../../ports/transport.ts';
+import type { AdvertisedAddresses } from '../../protocols/link/handshake.ts';
 import { unverifiedNodeIdOf } from '../../protocols/link/stream-join.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { AddressAnnouncer } from './address-announcer.ts';
+import type { LinkOptions } from './handshake-factory.ts';
 import { linkActor } from './link-actor.ts';
 import type { LinkMessage } from './messages.ts';
-import type { LinksOptions, PeerOptions } from './options.ts';
+import { MigrationNetwork } from './migration-network.ts';
+import type { LinksOptions, ListeningPorts, PeerOptions } from './options.ts';
 import { StreamEventRelay } from './stream-event-relay.ts';
 import { TrackingControlTransport } from './tracking-transport.ts';
 
@@ -38,8 +41,6 @@ export type TransportMessage =
   | {
       readonly type: 'call';
       readonly address: HostPort;
-      /** The expected host. If absent, any host certified by our CA may answer. */
-      readonly peer?: string;
       readonly ownAddress: HostPort;
       readonly done: Completion<string>;
     };
@@ -68,6 +69,20 @@ export function transportActor(options: LinksOptions): SpawnOptions<Transport, T
   };
 }
 
+export function advertisedAddressesOf(
+  {
+    controlListen,
+    bulkListen,
+    advertise = {},
+  }: Pick<LinksOptions, 'controlListen' | 'bulkListen' | 'advertise'>,
+  { controlPort, bulkPort }: ListeningPorts,
+): AdvertisedAddresses {
+  return {
+    control: { host: advertise.host ?? controlListen.host, port: advertise.port ?? controlPort },
+    bulk: { host: advertise.host ?? bulkListen.host, port: advertise.bulkPort ?? bulkPort },
+  };
+}
+
 type Context = ActorContext<TransportMessage>;
 
 class Transport {
@@ -78,12 +93,11 @@ class Transport {
   readonly #unidentifiedStreams = new Map<number, StreamEventRelay>();
   readonly #addressAnnouncer: AddressAnnouncer;
   #bulkPort = 0;
-  #isListening = false;
+  /** Null until this host is listening. */
+  #addresses: Pick<LinkOptions, 'advertised' | 'migrationNetwork'> | null = null;
   /** Peers that were added before this host was listening and had a port to announce. */
   readonly #pendingPeers: PeerOptions[] = [];
   #lastStreamNumber = 0;
-  /** Counts the links that were replaced after an address change, to give each a unique name. */
-  #replacedLinkCount = 0;
 
   constructor(options: LinksOptions) {
     this.#control = new TrackingControlTransport(options.control);
@@ -93,17 +107,8 @@ class Transport {
   }
 
   start(context: Context): void {
-    const { bulk, bulkListen, control, controlListen, onListening } = this.#options;
-    const tellStreamAccepted = context.listener<BulkStream>((stream) => ({
-      type: 'stream',
-      stream,
-    }));
-    const onStream = (stream: BulkStream): void => {
-      if (tellStreamAccepted(stream) !== 'accepted') stream.close();
-    };
-    const listenOutcome = bulk.listen(bulkListen, onStream, (refused) =>
-      this.#log('bulk', refused),
-    );
+    const { bulkListen, control, controlListen, onListening } = this.#options;
+    const listenOutcome = this.#bulkListener(context)(bulkListen);
     if (!listenOutcome.ok) {
       context.effect(() => onListening(listenOutcome));
       context.stop(context.self);
@@ -119,6 +124,16 @@ class Transport {
     };
     const onRefused = (refused: RefusedConnections): void => this.#log('control', refused);
     context.effect(() => control.listen(controlListen, onChannel, done, onRefused));
+  }
+
+  /** Returns a function that opens the data port at an address. */
+  #bulkListener(context: Context): (address: HostPort) => Outcome<{ readonly port: number }> {
+    const tell = context.listener<BulkStream>((stream) => ({ type: 'stream', stream }));
+    const onStream = (stream: BulkStream): void => {
+      if (tell(stream) !== 'accepted') stream.close();
+    };
+    return (address) =>
+      this.#options.bulk.listen(address, onStream, (refused) => this.#log('bulk', refused));
   }
 
   #log(listener: string, { count, error }: RefusedConnections): void {
@@ -151,8 +166,8 @@ class Transport {
         });
       }
       case 'call': {
-        const { address, peer = null, ownAddress, done } = message;
-        return context.effect(() => this.#addressAnnouncer.call(address, peer, ownAddress, done));
+        const { address, ownAddress, done } = message;
+        return context.effect(() => this.#addressAnnouncer.join(address, ownAddress, done));
       }
       case 'stream':
         this.#acceptStream(message.stream, context);
@@ -182,38 +197,43 @@ class Transport {
   }
 
   #onListening(outcome: Outcome<ControlListener>, context: Context): void {
-    const { onListening, peers } = this.#options;
+    const { onListening, peers, migrationNetwork, bulkListen } = this.#options;
     if (!outcome.ok) {
       context.effect(() => onListening(outcome));
       context.stop(context.self);
       return;
     }
-    this.#isListening = true;
-    for (const peer of [...peers, ...this.#pendingPeers.splice(0)]) this.#addPeer(peer, context);
     const ports = { controlPort: outcome.value.port, bulkPort: this.#bulkPort };
+    this.#addresses = {
+      advertised: advertisedAddressesOf(this.#options, ports),
+      migrationNetwork: new MigrationNetwork(
+        migrationNetwork,
+        { ...bulkListen, port: this.#bulkPort },
+        this.#bulkListener(context),
+      ),
+    };
+    for (const peer of [...peers, ...this.#pendingPeers.splice(0)]) this.#addPeer(peer, context);
     context.effect(() => onListening({ ok: true, value: ports }));
   }
 
   #addPeer(peer: PeerOptions, context: Context): void {
-    if (!this.#isListening) return void this.#pendingPeers.push(peer);
+    if (this.#addresses === null) return void this.#pendingPeers.push(peer);
     context.cancelTimer(`part-${peer.id}`);
     const address = formatAddress(peer.address);
     if (this.#addressByPeer.get(peer.id) === address) return;
-    // A replacement link needs a new actor name, because the old actor's name stays taken until the
-    // current message has been handled.
-    const prefix = this.#links.has(peer.id) ? `${++this.#replacedLinkCount}-` : '';
-    this.#removePeer(peer.id, context);
-    this.#addressByPeer.set(peer.id, address);
-    const options = {
-      links: this.#options,
-      peer,
+    const link = this.#links.get(peer.id);
+    if (link === undefined) {
       // A fresh random id makes this host look restarted to the peer, which then discards any
-      // transfers that it kept from the previous link.
-      incarnation: this.#options.random.bytes(INCARNATION_BYTES),
-      bulkPort: this.#bulkPort,
-    };
-    const link = linkActor(options);
-    this.#links.set(peer.id, context.spawn({ ...link, name: prefix + link.name }));
+      // transfers that it kept from an earlier link.
+      const incarnation = this.#options.random.bytes(INCARNATION_BYTES);
+      const options = { links: this.#options, peer, incarnation, ...this.#addresses };
+      this.#links.set(peer.id, context.spawn(linkActor(options)));
+    } else if (link.tell({ type: 'moved', peer }) === 'accepted') {
+      this.#options.log?.({ peer: peer.id }, `the address of ${peer.id} is now ${address}`);
+    } else {
+      return;
+    }
+    this.#addressByPeer.set(peer.id, address);
   }
 
   #removePeer(peer: string, context: Context): void {
@@ -224,7 +244,7 @@ class Transport {
     context.stop(link as ActorRef<never>);
     const error = new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',
-      `the link to "${peer}" was closed on purpose: this host no longer needs a direct connection to it, or its address changed`,
+      `the link to "${peer}" was closed on purpose: this host no longer needs a direct connection to it`,
       { hint: 'Check with "dwcp host list" that the host is still in the cluster.' },
     );
     context.effect(() => void this.#options.report.tell({ type: 'linkDown', peer, error }));

@@ -5,9 +5,9 @@
 
 import type { Ownership } from '../../ports/group/ownership.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
-import { formatAddress } from '../../util/input/address.ts';
+import { formatAddress, isWildcardAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import { isWildcardAddress, type PeerAddressBook } from './peer-address-book.ts';
+import type { PeerAddressBook } from './peer-address-book.ts';
 
 export interface AddressSyncDependencies {
   readonly self: string;
@@ -24,6 +24,7 @@ export class HostAddressSync {
     this.#dependencies = dependencies;
     dependencies.log.hostListeners.push(() => this.syncAddresses());
     dependencies.log.voterListeners.push(() => this.syncAddresses());
+    dependencies.log.caughtUpListeners.push(() => this.syncAddresses());
   }
 
   /**
@@ -39,6 +40,7 @@ export class HostAddressSync {
       log.mayNeedVoteOf(host) || wasAbsentFromRecovery(log.machine, host);
     peers.updateHosts(
       hosts.list(),
+      log.hasCaughtUp,
       (host) => hosts.wasDismissed(host) && !isStillNeededAsPeer(host),
     );
     const { own } = peers;

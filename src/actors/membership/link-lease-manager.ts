@@ -14,7 +14,7 @@ import type { PeerEvent, PeerLinks } from '../router.ts';
 import type { HostsChangedMessage } from './actor-body.ts';
 import type { LinkNeeds, LinkNeedsDependencies } from './link-needs.ts';
 import { NonMemberPeerExpiry } from './peer-expiry.ts';
-import { contactReferredVoter, voterReferralFor } from './voter-referral.ts';
+import { followReferral, referralsAfterLinkUp } from './referrals.ts';
 
 export type LinkLeaseManagerMessage =
   | PeerEvent
@@ -37,7 +37,7 @@ type Context = ActorContext<LinkLeaseManagerMessage>;
 
 /**
  * A message to this address asks the peer to keep the link open. It may also carry the address of a
- * voter, for a host that is joining the cluster.
+ * third host (see `referrals.ts`).
  */
 export const KEEP_LINK_ACTOR_PATH = 'keep';
 const LINK_REVIEW_INTERVAL_US = 1_000_000;
@@ -62,10 +62,9 @@ export class LinkLeaseManager {
   receive(message: LinkLeaseManagerMessage, context: Context): void {
     switch (message.type) {
       case 'linkUp': {
-        const linkCall = voterReferralFor(message.peer, this.#dependencies);
-        if (linkCall)
+        for (const [to, linkCall] of referralsAfterLinkUp(message.peer, this.#dependencies))
           context.effect(() =>
-            this.#dependencies.links.send(message.peer, {
+            this.#dependencies.links.send(to, {
               from: KEEP_LINK_ACTOR_PATH,
               to: KEEP_LINK_ACTOR_PATH,
               linkCall,
@@ -77,7 +76,7 @@ export class LinkLeaseManager {
         return this.#step({ type: 'linkDown', peer: message.peer }, context);
       case 'envelope': {
         const { linkCall } = message.envelope;
-        if (linkCall) context.effect(() => contactReferredVoter(linkCall, this.#dependencies));
+        if (linkCall) context.effect(() => followReferral(linkCall, this.#dependencies));
         return this.#step({ type: 'kept', peer: message.peer }, context);
       }
       case 'survey':
@@ -107,8 +106,7 @@ export class LinkLeaseManager {
     context.effect(onLinksReviewed);
     for (const peer of this.#nonMemberExpiry.peersToForget(nowUs))
       context.effect(() => peers.forget(peer));
-    // Give each unreachable peer an error to show in the status. If the peer is the side that
-    // dials, this host never sees a connection error of its own.
+    // A plan does not wait until a dial times out, so give each unreachable peer an error now.
     for (const peer of wantedPeers) {
       const isDownWithoutError =
         isDown(peer) && !view.links.has(peer) && !view.linkProblemByPeer.has(peer);
@@ -140,11 +138,8 @@ export class LinkLeaseManager {
       view.linkProblemByPeer.delete(peer);
       return peers.open(peer);
     }
-    // A small cluster keeps all its links open, so there is nothing to do. The exception is a
-    // non-voter that knows no leader, because the cluster may have grown without its knowledge.
-    if (!peers.isLargeCluster && !needs.isNonVoterWithoutLeader) return;
+    if (!needs.mayLackLinks) return;
     if (type === 'close') peers.close(peer);
-    else if (type === 'requestDial') peers.askPeerToDial(peer);
     else links.send(peer, { from: KEEP_LINK_ACTOR_PATH, to: KEEP_LINK_ACTOR_PATH });
   }
 }

@@ -59,6 +59,14 @@ export class LinkNeeds {
   }
 
   /**
+   * A small cluster keeps all its links open. But if a non-voter knows no leader, the cluster may
+   * have grown without its knowledge.
+   */
+  get mayLackLinks(): boolean {
+    return this.#dependencies.peers.isLargeCluster || this.isNonVoterWithoutLeader;
+  }
+
+  /**
    * Whether the cluster uses PBFT or is switching to it. Hosts then keep all their links, because
    * no single voter is trusted to supply the log.
    */

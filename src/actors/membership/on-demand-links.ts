@@ -67,6 +67,10 @@ export class OnDemandLinks {
     };
   }
 
+  get mayLackLinks(): boolean {
+    return this.#needs.mayLackLinks;
+  }
+
   setNeighbours(hosts: readonly string[]): void {
     this.#needs.gossipNeighbours = hosts;
     this.#linkLeaseManager.tell({ type: 'poll' });

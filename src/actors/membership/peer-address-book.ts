@@ -1,7 +1,7 @@
 /**
  * The address book of this host's peers: the configured ones, and the cluster's hosts at their
  * addresses in the log. Learned addresses are persisted, because a follower must reach a voter
- * before it can receive the log.
+ * before it can receive the log. A peer that has moved is dialled at its new address.
  */
 
 import { z } from 'zod';
@@ -10,11 +10,13 @@ import type { GroupHost } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { isSameAddress, isWildcardAddress } from '../../util/input/address.ts';
 import { readJson } from '../../util/input/json.ts';
 import { address as addressForm } from '../../util/input/schemas.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { PeerOptions } from '../link/options.ts';
 import type { TransportMessage } from '../link/transport.ts';
+import { MOVED_PEERS_KEY, MovedPeers, type PeerMove, peerMoveSchema } from './moved-peers.ts';
 
 const LEARNED_PEERS_KEY = 'peers/met';
 /**
@@ -30,11 +32,15 @@ interface LearnedPeer extends PeerAddress {
   readonly isSeated?: boolean;
 }
 
-export interface PeerAddressBookOptions {
+/** What this host had learned before it restarted. */
+export interface StoredPeers {
+  readonly learnedPeers: readonly LearnedPeer[];
+  readonly moves: readonly PeerMove[];
+}
+
+export interface PeerAddressBookOptions extends StoredPeers {
   readonly self: string;
   readonly configured: readonly PeerAddress[];
-  /** The peers that this host had learned before it restarted. See {@link readPeers}. */
-  readonly learnedPeers: readonly LearnedPeer[];
   /** Overrides {@link FULL_MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
   readonly meshHostsMax?: number | undefined;
   readonly storage: Storage;
@@ -44,6 +50,7 @@ export interface PeerAddressBookOptions {
 export class PeerAddressBook {
   readonly #options: PeerAddressBookOptions;
   readonly #learnedPeers: Map<string, LearnedPeer>;
+  readonly #movedPeers: MovedPeers;
   /** The peers, other than configured ones, whose link is neither up nor being dialled. */
   readonly #undialledPeers: Set<string>;
   #listeningTransport: {
@@ -53,6 +60,7 @@ export class PeerAddressBook {
 
   constructor(options: PeerAddressBookOptions) {
     this.#options = options;
+    this.#movedPeers = new MovedPeers(options.storage, options.moves);
     this.#learnedPeers = new Map(options.learnedPeers.map((peer) => [peer.id, peer]));
     for (const { id } of options.configured) this.#learnedPeers.delete(id);
     this.#undialledPeers = new Set(this.isLargeCluster ? this.#learnedPeers.keys() : []);
@@ -100,10 +108,11 @@ export class PeerAddressBook {
 
   /** All peers, with the configured ones first. */
   list(): readonly PeerAddress[] {
-    return [...this.#options.configured, ...this.#learnedPeers.values()];
+    const peers = [...this.#options.configured, ...this.#learnedPeers.values()];
+    return peers.map((peer) => this.#movedPeers.current(peer));
   }
 
-  /** This host's listening address. Null until it is listening. */
+  /** This host's advertised address. Null until it is listening. */
   get own(): HostPort | null {
     return this.#listeningTransport?.ownAddress ?? null;
   }
@@ -124,56 +133,80 @@ export class PeerAddressBook {
   }
 
   /**
-   * Asks a peer to dial us. This is needed because only the host with the lower name dials a link.
-   */
-  askPeerToDial(id: string): void {
-    const address = this.list().find((peer) => peer.id === id);
-    const links = this.#listeningTransport;
-    if (
-      id > this.#options.self ||
-      !address ||
-      links === null ||
-      isWildcardAddress(links.ownAddress.host)
-    )
-      return;
-    links.transport.tell({
-      type: 'call',
-      address,
-      peer: id,
-      ownAddress: links.ownAddress,
-      done: () => {},
-    });
-  }
-
-  /**
    * A host without a link has dialled us. Returns the options for its link, or null if it is
    * unknown.
    */
   acceptDialFrom(id: string): PeerOptions | null {
     const peer = this.#learnedPeers.get(id);
     this.#undialledPeers.delete(id);
-    return peer === undefined ? null : this.#options.linkOptionsFor(peer);
+    return peer === undefined ? null : this.#linkOptionsOf(peer);
   }
 
-  /** Notes the address that a host or an operator gave, and opens the link to that host. */
+  /** Notes the address at which a host was reached or wants to be, and opens the link to it. */
   learnPeerAndOpenLink(id: string, address: HostPort): void {
-    if (
-      this.#recordAddress({
-        ...this.#learnedPeers.get(id),
-        id,
-        host: address.host,
-        port: address.port,
-      })
-    )
-      this.#store();
+    if (this.has(id)) this.followPeer(id, address);
+    else if (this.#recordAddress({ id, host: address.host, port: address.port })) this.#store();
     this.open(id);
   }
 
-  /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
-  updateHosts(hosts: readonly GroupHost[], wasDismissed: (host: string) => boolean): void {
+  /** Takes an operator's word for a peer's address. Without a port, that stays as it is. */
+  setAddress(
+    id: string,
+    address: Pick<HostPort, 'host'> & Partial<HostPort>,
+    done: Completion<void>,
+  ): void {
+    const peer = this.#recordOf(id);
+    if (peer === undefined) return done(failed(unknownPeerError(id, this.#options.self)));
+    const { host, port = this.#movedPeers.current(peer).port } = address;
+    this.#movedPeers.set(peer, { host, port }, done);
+    this.#undialledPeers.delete(id);
+    this.#addToTransport(id);
+  }
+
+  /**
+   * A configured address that the peer has never stated itself is the operator's choice of a path,
+   * such as a tunnel or a DNS name, and stays. So a configured peer's agreement is stored too.
+   */
+  followPeer(id: string, address: HostPort): void {
+    const peer = this.#recordOf(id);
+    if (peer === undefined) return;
+    const isFollowed = !this.isConfigured(peer.id) || this.#movedPeers.has(peer);
+    const isCurrent = isSameAddress(this.#movedPeers.current(peer), address);
+    const [hasMoved, agrees] = [isFollowed && !isCurrent, !isFollowed && isCurrent];
+    if (hasMoved || agrees) this.#movedPeers.set(peer, address, () => {});
+    if (hasMoved) this.#addToTransport(peer.id);
+  }
+
+  /** The address of a peer that has moved, unless the configuration or the log has it too. */
+  newAddressOf(id: string): HostPort | null {
+    const peer = this.#recordOf(id);
+    const current = peer && this.#movedPeers.current(peer);
+    return current && current !== peer ? { host: current.host, port: current.port } : null;
+  }
+
+  /** The peer as the configuration or the log has it. */
+  #recordOf(id: string): PeerAddress | undefined {
+    return this.#learnedPeers.get(id) ?? this.#options.configured.find((peer) => peer.id === id);
+  }
+
+  #linkOptionsOf(peer: PeerAddress): PeerOptions {
+    return this.#options.linkOptionsFor(this.#movedPeers.current(peer));
+  }
+
+  /**
+   * Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. A list
+   * that is not current yet may have older addresses than those that were stored.
+   */
+  updateHosts(
+    hosts: readonly GroupHost[],
+    isCurrent: boolean,
+    wasDismissed: (host: string) => boolean,
+  ): void {
+    const storedIds = new Set(isCurrent ? [] : this.#options.learnedPeers.map(({ id }) => id));
     const changedHosts = hosts.filter(({ host: id, address, role }) => {
       // The log has an empty address for a host that has not announced one.
-      const knownAddress = addressForm.safeParse(address).data ?? this.#learnedPeers.get(id);
+      const [logged, known] = [addressForm.safeParse(address).data, this.#learnedPeers.get(id)];
+      const knownAddress = storedIds.has(id) ? (known ?? logged) : (logged ?? known);
       return (
         knownAddress !== undefined &&
         this.#recordAddress({
@@ -191,6 +224,7 @@ export class PeerAddressBook {
 
   forget(id: string): void {
     this.#learnedPeers.delete(id);
+    this.#movedPeers.delete(id);
     this.#undialledPeers.delete(id);
     this.#listeningTransport?.transport.tell({ type: 'dismiss', peer: id });
     this.#store();
@@ -208,17 +242,16 @@ export class PeerAddressBook {
       return false;
     this.#learnedPeers.set(id, peer);
     if (knownPeer === undefined) this.#undialledPeers.add(id);
-    else if (!this.#undialledPeers.has(id)) this.#addToTransport(id);
+    else if (!isSameAddress(knownPeer, peer)) this.#movedPeers.delete(id);
+    this.#addToTransport(id);
     return true;
   }
 
+  /** Does nothing for a link that is closed. */
   #addToTransport(id: string): void {
-    const peer = this.#learnedPeers.get(id);
-    if (peer)
-      this.#listeningTransport?.transport.tell({
-        type: 'addPeer',
-        peer: this.#options.linkOptionsFor(peer),
-      });
+    const peer = this.#recordOf(id);
+    if (peer === undefined || this.#undialledPeers.has(id)) return;
+    this.#listeningTransport?.transport.tell({ type: 'addPeer', peer: this.#linkOptionsOf(peer) });
   }
 
   /**
@@ -257,29 +290,30 @@ export class PeerAddressBook {
   }
 }
 
-export function readLearnedPeers(storage: Storage, done: Completion<readonly PeerAddress[]>): void {
+export function readStoredPeers(storage: Storage, done: Completion<StoredPeers>): void {
   storage.list('peers/', (listing) => {
     if (!listing.ok) return done(listing);
-    const record = listing.value.find(({ key }) => key === LEARNED_PEERS_KEY);
-    done(succeeded(record === undefined ? [] : parseStoredPeers(record.value)));
+    const read = <T>(key: string, schema: z.ZodType<T>): readonly T[] => {
+      const record = listing.value.find((each) => each.key === key);
+      const list = record && readJson(record.value);
+      return Array.isArray(list) ? list.flatMap((each) => schema.safeParse(each).data ?? []) : [];
+    };
+    const learnedPeers = read(LEARNED_PEERS_KEY, storedPeerSchema);
+    done(succeeded({ learnedPeers, moves: read(MOVED_PEERS_KEY, peerMoveSchema) }));
   });
 }
 
-function parseStoredPeers(bytes: Uint8Array): readonly PeerAddress[] {
-  const list = readJson(bytes);
-  return Array.isArray(list)
-    ? list.flatMap((peer) => storedPeerSchema.safeParse(peer).data ?? [])
-    : [];
-}
-
-/** Whether `host` is a wildcard listen address, which peers cannot dial. */
-export function isWildcardAddress(host: string): boolean {
-  return host === '0.0.0.0' || host === '::' || host === '';
+function unknownPeerError(id: string, self: string): DwcpError {
+  const hint =
+    id === self
+      ? "A host's own address is listen or advertise in its configuration."
+      : '"dwcp host list" has the names of the hosts.';
+  return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${id}" is not a peer of "${self}"`, { hint });
 }
 
 function noReachableAddressError(ownAddress: HostPort | undefined): DwcpError {
   const what = `this host listens on ${ownAddress?.host ?? 'nothing yet'}, which is not an address that other hosts can connect to`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
-    hint: 'Set listen to an address that the other hosts can reach, and restart the agent.',
+    hint: 'Set advertise or listen to an address that the other hosts can reach, and restart the agent.',
   });
 }

@@ -27,6 +27,7 @@ export class LinkTable {
     const entry = { link, bulk, shares: new LinkShares(bulk) };
     this.#links.set(peer, entry);
     this.#view.links.set(peer, bulk);
+    this.#view.networkPathByPeer.set(peer, report.networkPath);
     this.#view.linkProblemByPeer.delete(peer);
     this.#view.events$.next({ type: 'peerUp', peer, detail: peerRestarted ? 'restarted' : '' });
     return entry;
@@ -35,11 +36,12 @@ export class LinkTable {
   onLinkDown(peer: string, error: DwcpError): void {
     this.#links.delete(peer);
     this.#view.links.delete(peer);
+    this.#view.networkPathByPeer.delete(peer);
     this.#view.linkProblemByPeer.set(peer, error);
     this.#view.events$.next({ type: 'peerDown', peer, detail: error.message });
   }
 
-  /** Records why a connected peer's link cannot carry memory. Null clears the problem. */
+  /** Records why a link is down, or cannot carry memory. Null clears the problem. */
   setProblem(peer: string, error: DwcpError | null): void {
     if (error === null) this.#view.linkProblemByPeer.delete(peer);
     else this.#view.linkProblemByPeer.set(peer, error);

@@ -129,6 +129,8 @@ export class NodeState {
         this.#links.onLinkDown(peer, error);
         return this.#sessions.tellSessionsWithPeer(peer, { type: 'linkDown', error, isRefusal });
       }
+      case 'linkStillDown':
+        return this.#links.setProblem(message.peer, message.error);
       case 'linkTrouble': {
         const { peer, error } = message;
         this.#links.setProblem(peer, error);

@@ -21,6 +21,7 @@ import * as schemas from '../../util/input/schemas.ts';
 import {
   bandwidth,
   byteAmount,
+  dialledAddress,
   flag,
   guestName,
   host,
@@ -88,6 +89,8 @@ const PEER_OPTIONS: Shape<PeerAddress> = { id: nodeId, host, port, trustedNetwor
 export const NODE_OPTIONS = {
   id: nodeId,
   bulkPort: port,
+  advertise: dialledAddress,
+  advertiseBulkPort: integerInRange({ min: 1, max: 65_535 }),
   dataDir: path,
   guardSocket: path,
   linkMode,
@@ -113,6 +116,7 @@ export const NODE_OPTIONS = {
   throttlePercentMax: SETTINGS['migrations.throttlePercentMax'].schema,
   allowPostcopy: SETTINGS['migrations.allowPostcopy'].schema,
   migrationBandwidth: SETTINGS['migrations.maxBandwidth'].schema,
+  migrationNetwork: SETTINGS['migrations.network'].schema,
   directUnderKvm: flag,
   memoryOvercommit: numberInRange({ min: 1, max: 100 }),
   diskReferences: flag,

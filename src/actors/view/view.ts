@@ -7,6 +7,7 @@ import type {
   HostHealth,
   MigrationStatus,
   NodeEvent,
+  PeerAddress,
   PeerStatus,
   Problem,
 } from '../../api.ts';
@@ -19,9 +20,11 @@ import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { cipherName } from '../../protocols/link/encryption.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
+import type { NetworkPath } from '../../protocols/link/network-path.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { formatAddress } from '../../util/input/address.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
@@ -70,6 +73,7 @@ export class NodeView {
   readonly links: Map<string, BulkLink> = new Map();
   /** For each peer whose link is down or cannot transfer VM memory, the error that says why. */
   readonly linkProblemByPeer: Map<string, DwcpError> = new Map();
+  readonly networkPathByPeer: Map<string, () => NetworkPath | null> = new Map();
   /** The effective bandwidth limit of each link, in bytes per second; 0 is unlimited. */
   readonly bandwidthLimitByPeer: Map<string, number> = new Map();
   /** The mode that each peer's link last reported. A link with no entry is in its initial mode. */
@@ -238,7 +242,31 @@ export class NodeView {
   }
 }
 
-export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePolicy): PeerStatus {
+/** Says which network a migration would use, if there is a choice. */
+export function networkPathNotes(view: NodeView, peer: string): readonly string[] {
+  const { migrationNetwork, migrationAddress } = migrationPathTo(view, peer);
+  if (migrationNetwork !== null)
+    return [`it would use the migration network ${migrationNetwork}, to ${migrationAddress}`];
+  if (view.settings()['migrations.network'] === 'off') return [];
+  return [`it would use the ordinary addresses, because migrations.network is off on ${peer}`];
+}
+
+function migrationPathTo(
+  view: NodeView,
+  peer: string,
+): Pick<PeerStatus, 'migrationNetwork' | 'migrationAddress'> {
+  const path = view.networkPathByPeer.get(peer)?.();
+  return path?.type === 'migration'
+    ? { migrationNetwork: path.network, migrationAddress: formatAddress(path.peer) }
+    : { migrationNetwork: null, migrationAddress: null };
+}
+
+export function peerStatus(
+  view: NodeView,
+  peer: PeerAddress,
+  requestedPolicy: ModePolicy,
+): PeerStatus {
+  const { id } = peer;
   const modeStatus = view.linkModeByPeer.get(id);
   const bulk = view.links.get(id);
   const counters = bulk?.counters();
@@ -246,6 +274,8 @@ export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePoli
   const problem = view.linkProblemByPeer.get(id);
   return {
     id,
+    address: formatAddress(peer),
+    ...migrationPathTo(view, id),
     connected: counters !== undefined,
     streams: counters?.streams ?? 0,
     mode: modeStatus?.mode ?? (requestedPolicy === 'auto' ? 'datacenter' : requestedPolicy),

@@ -139,6 +139,8 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     limitMigration: (request, operator) => migrations.limit(request, operator),
     setLinkMode: (request) => node.setLinkMode(request.peer, request.policy as LinkMode | 'auto'),
     listGroup: () => membersToWire(node.groupMembers()),
+    setPeerAddress: ({ peer, host, port }) =>
+      node.setPeerAddress(peer, { host, ...(port !== 0 && { port }) }),
     joinGroup: async ({ host, port }) => membersToWire(await node.joinGroup({ host, port })),
     changeGroup: async (request) => membersToWire(await node.changeGroup(changeFromWire(request))),
     startGuest: async (request) => {

@@ -97,7 +97,15 @@ export function guestFromWire(wire: admin.Guest): GuestStatus {
 
 function peerFromWire(wire: admin.Peer): PeerStatus {
   return narrowToUnions({
-    ...emptyAsNull(wire, 'encryption', 'transport', 'transportFallback', 'congestionControl'),
+    ...emptyAsNull(
+      wire,
+      'encryption',
+      'transport',
+      'transportFallback',
+      'congestionControl',
+      'migrationNetwork',
+      'migrationAddress',
+    ),
     mode: modeFromWire(wire.mode),
     modePolicy: LINK_MODES.find((mode) => mode === wire.modePolicy) ?? 'auto',
     modeChange: wire.modeChange && modeChangeFromWire(wire.modeChange),

@@ -60,6 +60,15 @@ export function addHostCommands(program: Command): void {
     });
     printResult(options, { host: node, left: true }, `${node} left the cluster; its agent exits`);
   });
+  const setAddress = addCommand(
+    host,
+    'set-address <host=address...>',
+    'tell this host where the others are, after all have changed their addresses; needs no quorum',
+    'dwcp host set-address host-b=10.1.0.2 host-c=10.1.0.3',
+  );
+  addConnectionOptions(setAddress).action(async (pairs: string[], options: ConnectionOptions) =>
+    (await import('../set-address.ts')).setAddresses(pairs, options),
+  );
   addMaintenanceCommands(host);
   addHostRecoveryCommands(host);
   const list = addCommand(

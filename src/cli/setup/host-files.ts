@@ -6,8 +6,8 @@ import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
-import { isWildcardAddress } from '../../actors/membership/peer-address-book.ts';
 import { configPath } from '../../agent/config-file.ts';
+import type { AgentConfig } from '../../agent/config-schema.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
 import type { LibvirtSettings } from '../../ports/libvirt/daemon.ts';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
@@ -15,8 +15,13 @@ import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
-import { type Address, formatAddress } from '../../util/input/address.ts';
-import { address, host, path } from '../../util/input/schemas.ts';
+import {
+  type Address,
+  formatAddress,
+  isSameAddress,
+  isWildcardAddress,
+} from '../../util/input/address.ts';
+import { address, dialledAddress, host, path } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
@@ -26,6 +31,7 @@ import { storagePools } from './storage-pools.ts';
 export interface SetupOptions extends JsonOption {
   readonly config?: string;
   readonly listen?: string;
+  readonly advertise?: string;
   readonly dataDir?: string;
   readonly allow?: readonly string[];
 }
@@ -81,8 +87,13 @@ export function publicKeyOf({ keyFile }: HostSetupPaths): string {
   return key.export({ type: 'spki', format: 'der' }).toString('base64');
 }
 
-export interface Enrolment {
+export interface HostAddresses {
   readonly listen: Address;
+  /** Null if the others connect to `listen`. */
+  readonly advertise: Address | null;
+}
+
+export interface Enrolment extends HostAddresses {
   readonly group: { readonly join?: true; readonly electionMs?: number | undefined };
   readonly authorityPem: string;
   readonly certificatePem: string;
@@ -96,10 +107,15 @@ export function writeHostFiles(files: HostSetupPaths, enrolment: Enrolment): voi
   replaceFile(crlFile, enrolment.crlPem);
   replaceFile(certFile, enrolment.certificatePem);
   const { control, bulk, admin, metrics } = serviceAddressesOf(enrolment.listen);
+  const { advertise } = enrolment;
   const config = {
     id,
     listen: formatAddress(control),
     bulkPort: bulk.port,
+    ...(advertise && {
+      advertise: formatAddress(advertise),
+      advertiseBulkPort: advertise.port + 1,
+    }),
     admin: { listen: formatAddress(admin) },
     metrics: { listen: formatAddress(metrics) },
     dataDir,
@@ -153,16 +169,20 @@ function serviceAddressesOf(control: Address) {
   return { control, bulk, admin: local(2), metrics: local(3) };
 }
 
-/** Reads `--listen`, and checks that the agent will get its four ports. */
-export async function resolveListenAddress(requestedAddress: string): Promise<Address> {
+/** Reads `--listen` and `--advertise`, and checks that the agent will get its four ports. */
+export async function resolveAddresses(
+  requestedAddress: string,
+  options: Pick<SetupOptions, 'advertise'>,
+): Promise<HostAddresses> {
   const bareHost = host.safeParse(requestedAddress).data;
   const listen =
     bareHost === undefined
       ? validateInput(address, '--listen', requestedAddress)
       : { host: bareHost, port: DEFAULT_PORT };
+  const advertise = advertisedAddressIn(options, listen);
   const hint =
-    'Pass --listen with an address of this host that the others can reach, and the first of four free ports: --listen 10.0.0.1:7000';
-  if (isWildcardAddress(listen.host) || listen.port === 0 || listen.port > 65_532) {
+    'Pass --listen with an address of this host that the others can reach, and the first of four free ports: --listen 10.0.0.1:7000. Behind NAT, pass the forwarded address with --advertise.';
+  if (isWildcardAddress((advertise ?? listen).host) || listen.port === 0 || listen.port > 65_532) {
     throw new DwcpError('ERR_DWCP_USAGE', `--listen cannot be "${requestedAddress}"`, { hint });
   }
   for (const each of Object.values(serviceAddressesOf(listen))) {
@@ -173,7 +193,31 @@ export async function resolveListenAddress(requestedAddress: string): Promise<Ad
     });
     await once(probe.close(), 'close');
   }
-  return listen;
+  return { listen, advertise };
+}
+
+function advertisedAddressIn(
+  { advertise }: Pick<SetupOptions, 'advertise'>,
+  listen: Address,
+): Address | null {
+  if (advertise === undefined) return null;
+  const given = { port: listen.port, ...validateInput(dialledAddress, '--advertise', advertise) };
+  if (given.port < 65_535) return given;
+  const hint = 'Forward two ports in a row, and name the first.';
+  throw new DwcpError('ERR_DWCP_USAGE', `--advertise cannot be "${advertise}"`, { hint });
+}
+
+/** A repeated run keeps the configuration, so it must not seem to obey another `--advertise`. */
+export function checkAdvertisedAsBefore(
+  configFile: string,
+  config: Pick<AgentConfig, 'listen' | 'advertise'>,
+  options: SetupOptions,
+): void {
+  const wanted = advertisedAddressIn(options, config.listen);
+  if (wanted === null || isSameAddress(wanted, { ...config.listen, ...config.advertise })) return;
+  throw new DwcpError('ERR_DWCP_CONFIG', `${configFile} exists already, with another address`, {
+    hint: `Set "advertise: ${formatAddress(wanted)}" and "advertiseBulkPort: ${wanted.port + 1}" in it, restart the agent, and repeat this command.`,
+  });
 }
 
 /** This host's only IPv4 address, or that of the interface with the default route. */

@@ -33,6 +33,7 @@ export async function initCluster(hosts: readonly string[], options: InitOptions
   const isNewCluster = options.newCluster === true || !grants.hasAuthorityKey(directory);
   if (existsSync(config) && (await loadConfig(config)).identity.renew === true) {
     if (!grants.hasAuthorityKey(directory)) host.checkHostNotSetUp(files, []);
+    host.checkAdvertisedAsBefore(config, await loadConfig(config), options);
     reportStep(`keeping ${config}, which exists already`);
   } else await createFirstHost(files, options, untilMs);
   await refuseSecondCluster(config, isNewCluster);
@@ -66,7 +67,7 @@ async function createFirstHost(
     options.electionMs === undefined
       ? undefined
       : validateInput(GROUP_OPTIONS.electionMs, '--election-ms', options.electionMs);
-  const listen = await host.resolveListenAddress(options.listen ?? host.detectOwnAddress());
+  const addresses = await host.resolveAddresses(options.listen ?? host.detectOwnAddress(), options);
   host.createHostKey(files);
   if (!isRepeatedRun) {
     const temporaryCaDirectory = `${directory}.new`;
@@ -78,11 +79,11 @@ async function createFirstHost(
   const secret = await grants.createJoinSecret(directory, files.id, untilMs);
   const request = { host: files.id, secret, publicKey: host.publicKeyOf(files) };
   host.writeHostFiles(files, {
-    listen,
+    ...addresses,
     group: { electionMs },
     certificatePem: await grants.redeemJoinToken(directory, request, async () => false),
     authorityPem: loadAuthority(directory).certificatePem,
     crlPem: readFileSync(crlFileOf(directory), 'utf8'),
   });
-  reportStep(`wrote ${files.configFile} for ${files.id} at ${listen.host}`);
+  reportStep(`wrote ${files.configFile} for ${files.id} at ${addresses.listen.host}`);
 }

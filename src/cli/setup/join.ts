@@ -42,7 +42,8 @@ export async function joinWithToken(text: string, options: host.SetupOptions): P
     host.createHostKey(files);
     replaceFile(tokenDigestFile, digest);
   }
-  if (!existsSync(config)) await enrolWithCa(token, files, options);
+  if (existsSync(config)) host.checkAdvertisedAsBefore(config, await loadConfig(config), options);
+  else await enrolWithCa(token, files, options);
   await startAgent(config, () => true);
   await joinCluster(config, token);
   const members = await withAgent({ config }, (client) => becomeVoterIfNeeded(client, token.host));
@@ -59,17 +60,23 @@ async function enrolWithCa(
   const reply = await sendCaRequest({ host: issuer, address, pin }, request);
   const { authorityPem, certificatePem, crlPem, electionMs } = reply;
   assert(certificatePem !== undefined && crlPem !== undefined, 'the CA grants or refuses');
-  const listen = await host.resolveListenAddress(options.listen ?? reply.localAddress);
+  const addresses = await host.resolveAddresses(options.listen ?? reply.localAddress, options);
   const group = { join: true, electionMs } as const;
-  host.writeHostFiles(files, { listen, group, authorityPem, certificatePem, crlPem });
-  reportStep(`wrote ${files.configFile} for ${name} at ${listen.host}`);
+  host.writeHostFiles(files, { ...addresses, group, authorityPem, certificatePem, crlPem });
+  reportStep(`wrote ${files.configFile} for ${name} at ${addresses.listen.host}`);
 }
 
 async function joinCluster(config: string, { host: name, address }: JoinToken): Promise<void> {
   await withAgent({ config }, (client) =>
     client.joinGroup(address).catch(async (error: unknown) => {
       // The agent has the log already if this is a repetition, or a host that knew its name has called.
-      if ((await client.groupMembers()).length === 0) throw error;
+      if ((await client.groupMembers()).length > 0) return;
+      const problem = (await client.status()).peers.find((peer) => !peer.connected)?.problem;
+      if (!problem) throw error;
+      const what = `"${name}" cannot join: ${problem.message}`;
+      throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
+        hint: `${problem.hint ?? 'Fix that.'} Then repeat this command.`,
+      });
     }),
   );
   // The log lists an earlier host of this name too. Only a commit shows that this one is in.

@@ -36,7 +36,7 @@ export function validateAndGetTokenExpiryMs(
 export async function printTokens(options: TokenOptions, hosts: readonly string[]): Promise<void> {
   const untilMs = validateAndGetTokenExpiryMs(hosts, options);
   const file = requireConfigFile(options.config);
-  const { id, listen, identity, admin } = await loadConfig(file);
+  const { id, listen, advertise, identity, admin } = await loadConfig(file);
   const directory = grants.authorityDirectoryOf(identity);
   if (identity.renew !== true || !grants.hasAuthorityKey(directory)) {
     throw new DwcpError('ERR_DWCP_IDENTITY', `${id} has no online CA in ${directory}`, {
@@ -55,7 +55,7 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
   for (const member of replacedMembers) await removeOldMember(file, member);
   const issuer = {
     issuer: id,
-    address: listen,
+    address: { ...listen, ...advertise },
     pin: authorityPinOf(loadAuthority(directory).certificatePem),
   };
   const tokens: { host: string; token: string }[] = [];

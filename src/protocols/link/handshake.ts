@@ -4,6 +4,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { olderReleaseRefusal } from '../compat/announcements.ts';
 import { agreedKeyBits } from './encryption.ts';
 import { type EncryptionParameters, KEY_RANDOM_BYTES } from './link-keys.ts';
+import { type NetworkOffer, parseNetworkOffer } from './network-path.ts';
 
 /**
  * The protocol versions that this build supports: 1 is 0.3.0, and 2 is 0.4.0. A release that changes
@@ -12,6 +13,12 @@ import { type EncryptionParameters, KEY_RANDOM_BYTES } from './link-keys.ts';
 const PROTOCOL_VERSION_MIN = 1;
 const PROTOCOL_VERSION_MAX = 2;
 const INCOMPATIBLE_HINT = { hint: 'Check that both hosts run a compatible release of dwcp.' };
+
+/** Where peers reach a host's ports. Behind NAT, it listens on other addresses. */
+export interface AdvertisedAddresses {
+  readonly control: HostPort;
+  readonly bulk: HostPort;
+}
 
 export interface HandshakeOptions {
   readonly nodeId: string;
@@ -27,7 +34,8 @@ export interface HandshakeOptions {
   /** Features that this build knows, by name. */
   readonly features: readonly string[];
   readonly requiredFeatures: readonly string[];
-  readonly bulkListenAddress: HostPort;
+  readonly advertised: AdvertisedAddresses;
+  readonly network: NetworkOffer;
   /** 32 fresh random bytes, this side's contribution to the session's encryption keys. */
   readonly keyRandom: Uint8Array;
   /** Which cluster this host is in; see `protocols/ownership/introduction.ts`. */
@@ -56,8 +64,9 @@ export interface LinkAgreement {
   readonly features: readonly string[];
   readonly peerIncarnation: Uint8Array;
   readonly peerRestarted: boolean;
-  /** The peer's address for bulk streams. */
-  readonly peerBulkAddress: HostPort;
+  /** As the peer states them, unchecked. */
+  readonly peerAddresses: AdvertisedAddresses;
+  readonly peerNetwork: NetworkOffer;
   /** Null if neither side wants its frames encrypted. */
   readonly encryption: EncryptionParameters | null;
 }
@@ -89,7 +98,7 @@ export class LinkHandshake {
   }
 
   #buildHello(): dwcp.ILinkHello {
-    const { nodeId, incarnation, features, requiredFeatures, bulkListenAddress, keyRandom } =
+    const { nodeId, incarnation, features, requiredFeatures, advertised, keyRandom } =
       this.#options;
     return {
       versionMax: PROTOCOL_VERSION_MAX,
@@ -98,8 +107,11 @@ export class LinkHandshake {
       incarnation,
       requiredFeatures,
       optionalFeatures: features.filter((feature) => !requiredFeatures.includes(feature)),
-      bulkHost: bulkListenAddress.host,
-      bulkPort: bulkListenAddress.port,
+      controlHost: advertised.control.host,
+      controlPort: advertised.control.port,
+      bulkHost: advertised.bulk.host,
+      bulkPort: advertised.bulk.port,
+      network: this.#options.network,
       keyRandom,
       introduction: this.#options.introduction,
     };
@@ -123,7 +135,11 @@ export class LinkHandshake {
           peerIncarnation,
           peerRestarted:
             lastIncarnation !== null && !equalBytesConstantTime(lastIncarnation, peerIncarnation),
-          peerBulkAddress: { host: hello.bulkHost, port: hello.bulkPort },
+          peerAddresses: {
+            control: { host: hello.controlHost, port: hello.controlPort },
+            bulk: { host: hello.bulkHost, port: hello.bulkPort },
+          },
+          peerNetwork: parseNetworkOffer(hello.network),
           encryption: this.#negotiateEncryption(hello),
         },
       },

@@ -15,12 +15,9 @@ export type LinkLeaseInput =
   /** The link to `peer` came up or went down, or (`kept`) the peer asked to keep it open. */
   | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
 
-/**
- * An action on the link to `peer`. `keep` asks the peer to keep the link open. `requestDial`
- * asks the peer to dial us, which is needed when the peer is the side that dials.
- */
+/** An action on the link to `peer`. `keep` asks the peer to keep the link open. */
 export interface LinkLeaseEffect {
-  readonly type: 'open' | 'close' | 'keep' | 'requestDial';
+  readonly type: 'open' | 'close' | 'keep';
   readonly peer: string;
 }
 
@@ -81,7 +78,7 @@ export class LinkLeases {
       lease.lastWantedUs = nowUs;
       if (nowUs < lease.renewAtUs) continue;
       lease.renewAtUs = nowUs + RENEW_INTERVAL_US;
-      effects.push({ type: lease.unreachableAtUs === null ? 'keep' : 'requestDial', peer });
+      if (lease.unreachableAtUs === null) effects.push({ type: 'keep', peer });
     }
     for (const peer of openPeers) {
       if (nowUs - this.#leaseOf(peer, nowUs).lastWantedUs < IDLE_LINK_LINGER_US) continue;

@@ -7,7 +7,7 @@ import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import type { SettingValue } from '../../ports/settings.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { NO_FENCING } from '../../ports/vms.ts';
-import { bandwidth, flag, integerInRange, keyword } from '../../util/input/schemas.ts';
+import { bandwidth, flag, integerInRange, keyword, subnetOrOff } from '../../util/input/schemas.ts';
 import { RESUME_GRACE_MS_MAX } from '../migration/types.ts';
 
 interface SettingRow<T extends SettingValue> {
@@ -124,6 +124,12 @@ export const SETTINGS = {
     default: 0,
     help: 'The limit for a migration that has none of its own, in bytes per second or as 100MiB/s; 0 is unlimited.',
     hostOption: 'migrationBandwidth',
+  }),
+  'migrations.network': row({
+    schema: subnetOrOff,
+    default: 'off',
+    help: 'The subnet that carries memory and disks, such as 10.1.0.0/24; each host uses its address in it. A host whose own file says off migrates over the ordinary addresses.',
+    hostOption: 'migrationNetwork',
   }),
   'libvirt.adopt': row({
     schema: flag,

@@ -14,9 +14,31 @@ export function isHost(text: string): boolean {
   return /^[\d.]+$/.test(text) ? isIpv4(text) : HOST_NAME_PATTERN.test(text);
 }
 
+/** Whether the text is an IP address with the length of its prefix, such as 10.1.0.0/24. */
+export function isSubnet(text: string): boolean {
+  const [, prefix = '', bits] = /^([\da-fA-F.:]+)\/(\d{1,3})$/.exec(text) ?? [];
+  if (prefix.includes(':')) return isIpv6(prefix) && Number(bits) <= 128;
+  // The kernel's parser refuses a leading zero.
+  return isIpv4(prefix) && !/\b0\d/.test(prefix) && Number(bits) <= 32;
+}
+
 /** Returns `HOST:PORT`, with brackets around an IPv6 address. */
 export function formatAddress({ host: name, port: number }: Address): string {
   return name.includes(':') ? `[${name}]:${number}` : `${name}:${number}`;
+}
+
+export function isSameAddress(one: Address, other: Address): boolean {
+  return one.host === other.host && one.port === other.port;
+}
+
+/** Whether `host` is a wildcard listen address, which peers cannot dial. */
+export function isWildcardAddress(host: string): boolean {
+  return host === '0.0.0.0' || host === '::' || host === '';
+}
+
+/** Checks an address that a peer has stated. */
+export function isDiallable({ host, port }: Address): boolean {
+  return isHost(host) && !isWildcardAddress(host) && port > 0 && port < 2 ** 16;
 }
 
 /**

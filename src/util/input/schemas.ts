@@ -7,7 +7,7 @@
 import { z } from 'zod';
 import { nullOnError } from '../errors.ts';
 import { parseBytes } from '../units.ts';
-import { isHost, splitHostPort } from './address.ts';
+import { isHost, isSubnet, isWildcardAddress, splitHostPort } from './address.ts';
 import {
   GUEST_NAME_RULE,
   isDiskChoice,
@@ -112,6 +112,23 @@ export const address = described(
   z.preprocess(
     (value) => (typeof value === 'string' ? splitHostPort(value) : value),
     z.object({ host, port }),
+  ),
+);
+
+export const subnetOrOff = z
+  .string('a subnet such as 10.1.0.0/24 or fd00:1::/64, or off')
+  .trim()
+  .refine((text) => text === 'off' || isSubnet(text));
+
+/** An address at which others connect to a host: `HOST`, `HOST:PORT` or `{ host, port? }`. */
+export const dialledAddress = described(
+  'HOST or HOST:PORT at which other hosts can connect, such as 203.0.113.7 or host-a.example:7000',
+  z.preprocess(
+    (value) => (typeof value === 'string' ? (splitHostPort(value) ?? { host: value }) : value),
+    z.object({
+      host: host.refine((text) => !isWildcardAddress(text)),
+      port: port.refine((number) => number !== 0).exactOptional(),
+    }),
   ),
 );
 

@@ -36,7 +36,15 @@ function wire(defaultBytesPerSec: number = 0): Wire {
         return 'accepted';
       },
     };
-    links.onLinkUp({ type: 'linkUp', peer, bulk, link, peerRestarted: false, protocolVersion: 2 });
+    links.onLinkUp({
+      type: 'linkUp',
+      peer,
+      bulk,
+      link,
+      peerRestarted: false,
+      protocolVersion: 2,
+      networkPath: () => null,
+    });
     table.apply(peer);
   };
   return { view, table, rates, operators, up };
@@ -145,6 +153,7 @@ test('a link that comes up for a pending migration is told the transfer size exa
     link,
     peerRestarted: false,
     protocolVersion: 2,
+    networkPath: () => null,
   });
   links.sendPendingTransferSize('b');
   links.sendPendingTransferSize('b');

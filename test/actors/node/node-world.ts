@@ -124,6 +124,7 @@ export function connect(
       link,
       peerRestarted: true,
       protocolVersion: 2,
+      networkPath: () => null,
     });
   };
   attach(left, 'b', right, 'a');

@@ -139,7 +139,14 @@ test("messages to a remote actor wait while the link's mailbox is full, and are 
     return 'accepted' as const;
   };
   const link = { path: '/link', incarnation: 1, tell };
-  const up = { peer: 'b', link, bulk: null as never, peerRestarted: false, protocolVersion: 2 };
+  const up = {
+    peer: 'b',
+    link,
+    bulk: null as never,
+    peerRestarted: false,
+    protocolVersion: 2,
+    networkPath: () => null,
+  };
   router.tell({ type: 'linkUp', ...up });
   for (const token of [1, 2, 3]) actor(counter, 'b').tell({ token });
   isFull = false;

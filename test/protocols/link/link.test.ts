@@ -16,6 +16,7 @@ import {
   deriveLinkSecrets,
   type KeyDerivationInput,
 } from '../../../src/protocols/link/link-keys.ts';
+import { NO_NETWORK } from '../../../src/protocols/link/network-path.ts';
 import {
   encodeJoinAccept,
   encodeJoinRequest,
@@ -33,7 +34,11 @@ const base: HandshakeOptions = {
   lastPeerIncarnation: null,
   features: [],
   requiredFeatures: [],
-  bulkListenAddress: { host: '127.0.0.1', port: 7001 },
+  network: NO_NETWORK,
+  advertised: {
+    control: { host: '127.0.0.1', port: 7000 },
+    bulk: { host: '127.0.0.1', port: 7001 },
+  },
   keyRandom: new Uint8Array(32).fill(3),
 };
 const hello: dwcp.ILinkHello = {
@@ -75,7 +80,8 @@ test("two hosts of the same version complete the handshake and learn each other'
     peerRestarted: false,
     encryption: null,
     peerIncarnation: base.incarnation,
-    peerBulkAddress: base.bulkListenAddress,
+    peerAddresses: base.advertised,
+    peerNetwork: NO_NETWORK,
   });
 });
 

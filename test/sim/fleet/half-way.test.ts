@@ -68,7 +68,7 @@ test('a non-voter that cannot reach any voter keeps its VM, and receives no new 
   );
 });
 
-test('a host that learns a new address for a peer replaces the link', () => {
+test('a link outlasts a wrong address for its peer', () => {
   const group = led(['a', 'x'], ['a'], ['x'], { streams: 1 });
   assert.equal(refusal(group.join('x', 'a')), 'done');
   for (const port of [9, 7000])

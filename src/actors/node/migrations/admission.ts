@@ -152,7 +152,9 @@ function stillLeavingError(guestName: string, host: string): DwcpError {
 function notConnectedError(to: string, cause: DwcpError | undefined): DwcpError {
   const what = `the destination "${to}" is not connected${cause ? `: ${cause.message}` : ''}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
-    hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
+    hint:
+      cause?.hint ??
+      `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
   });
 }
 
@@ -168,7 +170,7 @@ function linkDiskLimitError(from: string, to: string): DwcpError {
 export function noQuorumError(guestName: string, problem: string): DwcpError {
   const what = `"${guestName}" cannot be migrated while the cluster has no quorum, so it stays here: ${problem}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile, unless it is protected.',
+    hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. If they have new addresses, use "dwcp host set-address". The VM keeps running meanwhile, unless it is protected.',
   });
 }
 

@@ -20,6 +20,7 @@ import { ReceivedWarnings } from '../../migration/received-warnings.ts';
 import { preflightGuestAndStorage } from '../../migration/storage-handover.ts';
 import { encodeParameters, sessionPath } from '../../migration/wire.ts';
 import { decodeMessage } from '../../migration/wire-decode.ts';
+import { networkPathNotes } from '../../view/view.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { DryRunCommand, DryRunMessage, NodeContext, SourceCheckResult } from '../messages.ts';
@@ -89,13 +90,14 @@ export class DryRuns {
     const receivedWarnings = new ReceivedWarnings(run.sourceCheck.parameters.launch);
     receivedWarnings.receiveReport(envelope);
     const { warnings, notes } = receivedWarnings;
+    const allNotes = [...networkPathNotes(this.#nodeOptions.view, peer), ...notes];
     const { isFull = false, diskSpace, streamReason = null } = outcome.value;
     const wouldWait = isFull || this.#dependencies.admission.isFull();
     const advisories = {
       wouldWait,
       warnings: [...warnings, ...(run.guest.handover?.warnings ?? [])],
       ...(diskSpace && { diskSpace }),
-      ...(notes.length > 0 && { notes }),
+      ...(allNotes.length > 0 && { notes: allNotes }),
     };
     if (streamReason !== null && run.options.hold) {
       const why = [streamReason, ...notes].join('; ');

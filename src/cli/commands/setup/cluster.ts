@@ -59,6 +59,10 @@ function addSetupOptions(command: Command): Command {
       '--listen <address>',
       "this host's IP or IP:PORT; the next three ports are used too (default: detected, port 7000)",
     )
+    .option(
+      '--advertise <address>',
+      'HOST or HOST:PORT at which the others reach this host, as behind NAT; forward the next port too (default: --listen)',
+    )
     .option('--data-dir <directory>', "the agent's data directory (default: /var/lib/dwcp/NAME)")
     .option(
       '--allow <path>',
