@@ -1,5 +1,5 @@
 /** Decodes a configuration file that an editor saved as UTF-8 or UTF-16. */
-import { type Document, parseDocument, visit, YAMLMap } from 'yaml';
+import { type Document, isScalar, parseDocument, visit, YAMLMap } from 'yaml';
 import { DwcpError } from '../util/errors.ts';
 
 /** Throws `ERR_DWCP_CONFIG`, naming the line, for bytes that are neither UTF-8 nor UTF-16. */
@@ -51,7 +51,11 @@ const REPEATABLE_SECTIONS = ['log', 'libvirt', 'qemu'];
 /** Parses YAML, in which a later section of a repeatable name overrides single keys of the first. */
 export function parseConfigYaml(text: string): unknown {
   const document = parseDocument(text, {
-    uniqueKeys: (one, other) => `${one}` === `${other}` && !REPEATABLE_SECTIONS.includes(`${one}`),
+    uniqueKeys: (one, other) =>
+      isScalar(one) &&
+      isScalar(other) &&
+      one.source === other.source &&
+      !REPEATABLE_SECTIONS.includes(`${one}`),
   });
   if (document.errors.length > 0) throw document.errors[0];
   refuseRecursiveAlias(document);

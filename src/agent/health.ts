@@ -55,7 +55,7 @@ const TWO_VOTERS_WARNING =
   'the cluster has two voters, so losing either one stops all decisions; add a third host, or a witness with: dwcp group add HOST --witness';
 
 export function describeNoQuorum(cause: string | null): string {
-  return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back, or give their new addresses with "dwcp host set-address". If they are lost for ever, see: dwcp group recover --help`;
+  return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back, or give their new addresses with "dwcp host set-address". If they are lost permanently, see: dwcp group recover --help`;
 }
 
 function describeDifferentState(host: string): string {

@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 
 const ENCODINGS_BY_BOM: Readonly<Record<string, string>> = { fffe: 'utf-16le', feff: 'utf-16be' };
+const TOO_LARGE_CODES = ['ERR_STRING_TOO_LONG', 'ERR_FS_FILE_TOO_LARGE'];
 
 /** Windows editors add a byte order mark, and PowerShell's `>` writes UTF-16. */
 export function readText(file: string): string {
@@ -10,6 +11,10 @@ export function readText(file: string): string {
     const bytes = readFileSync(file);
     return new TextDecoder(ENCODINGS_BY_BOM[bytes.toString('hex', 0, 2)]).decode(bytes);
   } catch (cause) {
+    if (TOO_LARGE_CODES.includes((cause as NodeJS.ErrnoException).code ?? ''))
+      throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: it is too large for a text`, {
+        hint: 'Check that this is the right file, and not a disk image.',
+      });
     const hint = 'Check that the file exists and is readable by this user.';
     throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: ${String(cause)}`, { cause, hint });
   }

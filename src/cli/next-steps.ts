@@ -39,7 +39,7 @@ export const DEFAULT_HINTS_BY_CODE: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_STUCK: 'Compare "dwcp status" on the voters.',
   ERR_DWCP_QUARANTINE: 'Choose another destination.',
   ERR_DWCP_NOT_OWNER:
-    'See which host owns the VM with "dwcp status --json", and run the command there.',
+    'See which host owns the VM with "dwcp vm list --all", and run the command there.',
   ERR_DWCP_VERIFY_FAILED: 'Test the memory of both hosts, and report a bug if it is sound.',
   ERR_DWCP_ARRIVED_DIFFERENT: 'See what to decide with: dwcp status --check',
   ERR_DWCP_PLACEMENT: 'Fix the rule that is named, and plan again.',

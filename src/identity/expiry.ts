@@ -23,7 +23,7 @@ export function expiryWarnings(
 ): readonly string[] {
   const texts = {
     certificate: [
-      'the certificate of this node',
+      'the certificate of this host',
       `"dwcp keys issue ${credentials.identity.nodeId}" issues a new one; send the agent SIGHUP to load it`,
     ],
     ca: ['the CA certificate', 'create a new CA and issue every host a certificate from it'],

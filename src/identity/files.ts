@@ -182,7 +182,7 @@ function parsePemOrThrow<T>(path: string, parse: () => T): T {
 
 function identityError(message: string, cause?: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', message, {
-    hint: 'Issue the node a fresh certificate with "dwcp keys issue NODE".',
+    hint: 'Issue the host a new certificate with "dwcp keys issue HOST".',
     ...(cause === undefined ? {} : { cause }),
   });
 }

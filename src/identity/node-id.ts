@@ -8,7 +8,7 @@ const NODE_URI_PREFIX = 'dwcp:node:';
 /** Node ids are restricted because they are used in actor paths, certificates and file names. */
 export function checkNodeId(nodeId: string): void {
   if (!isNodeId(nodeId))
-    throw invalidValueError('the name of a node', nodeId, NODE_ID_RULE, 'ERR_DWCP_IDENTITY');
+    throw invalidValueError('the name of a host', nodeId, NODE_ID_RULE, 'ERR_DWCP_IDENTITY');
 }
 
 export function nodeUri(nodeId: string): string {

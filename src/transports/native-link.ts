@@ -406,7 +406,7 @@ export class NativeBulkLink implements BulkLink {
         },
       );
     }
-    throw new DwcpError('ERR_DWCP_NATIVE', `cannot open the local socket ${path}`, {
+    throw new DwcpError('ERR_DWCP_NATIVE', `cannot open the local socket ${path}: ${answer}`, {
       errno: answer,
       hint: "Check that the VM's QEMU still runs and that the agent's user may open this socket.",
     });

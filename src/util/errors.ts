@@ -1,5 +1,7 @@
 /** One error class, with a code for each failure to which some caller can react. */
 
+import { exhaustionHint } from './exhaustion.ts';
+
 /** The stable code of a {@link DwcpError}. The reference of errors explains each one. */
 export type ErrorCode =
   | 'ERR_DWCP_USAGE' // wrong command line: exit 2
@@ -68,22 +70,11 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'ERR_DWCP_HANDLER_FAILED',
 ]);
 
-const EXHAUSTION_HINTS: ReadonlyMap<unknown, string> = new Map(
-  Object.entries({
-    EMFILE:
-      'The process has reached its limit of open files. Raise it: LimitNOFILE in its systemd unit, or "ulimit -n".',
-    ENFILE: 'The host has reached its limit of open files. Raise the sysctl fs.file-max.',
-    'spawn EAGAIN':
-      'The process has reached its limit of processes and threads. Raise it: TasksMax in its systemd unit, pids.max of its cgroup, or "ulimit -u".',
-    'spawn ENOMEM': "The host is out of memory, or the process has reached its unit's MemoryMax.",
-  }),
-);
-
 /** Any call can run into a limit of the system, and the caller's own remedy would then mislead. */
-function exhaustionHint({ errno, cause }: DwcpErrorOptions): string | undefined {
-  const { code, syscall } = (cause ?? {}) as { code?: unknown; syscall?: unknown };
-  const call = String(syscall).split(' ')[0];
-  return EXHAUSTION_HINTS.get(errno ?? code) ?? EXHAUSTION_HINTS.get(`${call} ${code}`);
+function hintFor(message: string, { hint, errno, cause }: DwcpErrorOptions): string | null {
+  const code = errno ?? (cause as { code?: string } | null | undefined)?.code;
+  const remedy = exhaustionHint(`${code} ${message}`);
+  return remedy === null || hint?.includes(remedy) ? (hint ?? null) : remedy;
 }
 
 /** The error of every failed call. Branch on `code`; `hint` tells a person what to do. */
@@ -101,7 +92,7 @@ export class DwcpError extends Error {
   constructor(code: ErrorCode, message: string, options: DwcpErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.code = code;
-    this.hint = exhaustionHint(options) ?? options.hint ?? null;
+    this.hint = hintFor(message, options);
     this.errno = options.errno ?? null;
     // Not enumerable, so that it stays out of an error's JSON, which programs compare.
     const value = options.isRetryable ?? RETRYABLE_CODES.has(code);

@@ -176,7 +176,7 @@ function addClaimCommand(vm: Command): void {
       if (options.from !== undefined && !isNodeId(options.from))
         throw invalidValueError('--from', options.from, NODE_ID_RULE);
       const receipt = await withAgent(options, (client) => client.claim(name, options));
-      const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${describeFrozenCopyOutcome(receipt)}`;
+      const text = `${name} is now owned by this host; ${describeFrozenCopyOutcome(receipt)}`;
       printResult(options, { claimed: true, ...receipt }, text);
     },
   );

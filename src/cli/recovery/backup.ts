@@ -53,6 +53,11 @@ function refuseToReplace(file: string, text: string): never {
 
 export async function restoreBackup(file: string, options: ConnectionOptions): Promise<void> {
   const text = readText(file);
+  // Spares the agent the upload of a large file that was named by mistake.
+  if (!text.includes('"dwcp backup '))
+    throw new DwcpError('ERR_DWCP_CORRUPT', `cannot restore ${file}: it is no backup of dwcp`, {
+      hint: 'Nothing was changed. Use a file as "dwcp backup" wrote it.',
+    });
   const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
   const { restored, kept, documents, settings } = report;
   const lines = [

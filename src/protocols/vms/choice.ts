@@ -35,7 +35,7 @@ export function secondCopyRefusal(
     const state = isStartingOn(runningHost, vm) ? 'is starting' : 'runs';
     const what = `"${vm}" ${state} on "${runningHost.name}" already`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-      hint: `To move it, use dwcp migrate. To stop it: ${shell`dwcp vm stop ${vm}`}`,
+      hint: `To migrate it, run "${shell`dwcp migrate ${vm} --to HOST`}". To stop it: ${shell`dwcp vm stop ${vm}`}`,
     });
   }
   if (owner === null || findHostFacts(cluster, owner) !== undefined) return null;

@@ -11,7 +11,8 @@ const GUEST_NAME_PATTERN = /^(?!\.{1,2}$)(?=.*\S)[^/\p{Cc}\p{Cs}\p{Zl}\p{Zp}]+$/
 const NODE_ID_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 export const GUEST_NAME_RULE = `a name of 1 to ${GUEST_NAME_BYTES_MAX} bytes without "/" and control characters, such as "Web Server 01"`;
-export const NODE_ID_RULE = 'a node id: 1 to 63 letters, digits, ".", "-" and "_", such as host-a';
+export const NODE_ID_RULE =
+  'a host name: 1 to 63 letters, digits, ".", "-" and "_", such as host-a';
 
 /** Any name that libvirt and Proxmox accept, such as "Web Server 01" or "données". */
 export function isGuestName(value: unknown): value is string {

@@ -160,10 +160,10 @@ export function onCommitOrAbortApplied(
   const { vm } = outcome.value;
   if (isOwnedThroughThisMigration(state, vm) || isClaimedForThisHost(state, vm))
     return resumeCommittedVm(state, vm);
-  const ownerText = vm === null ? 'nobody owns it' : `${vm.owner} owns it (epoch ${vm.epoch})`;
+  const ownerText = vm === null ? 'nobody owns it' : `${vm.owner} owns it`;
   const what = `the cluster did not hand "${state.guestName}" over to the destination: ${ownerText}`;
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
-    hint: 'The migration was abandoned. The owner is the one host allowed to run the VM; the epoch counts changes of owner. See who owns the VM with: dwcp status',
+    hint: 'The migration was abandoned. See where the VM is with: dwcp vm list --all',
   });
   beginDiscardingIncomingVm(state, what);
 }
