@@ -368,7 +368,7 @@ function supersededError(name: string, vm: VmOwnership | null): DwcpError {
     'ERR_DWCP_NOT_OWNER',
     `"${name}" ${now}: its process on this host is killed to keep the VM from running twice`,
     {
-      hint: 'An operator or automatic failover gave the VM to another host. See who owns it with: dwcp status',
+      hint: 'An operator or automatic failover gave the VM to another host. See who owns it with: dwcp vm list --all',
     },
   );
 }
@@ -376,6 +376,6 @@ function supersededError(name: string, vm: VmOwnership | null): DwcpError {
 function killedByRemovalError(host: string, vm: string): DwcpError {
   const what = `"${host}" was declared powered off and removed from the cluster, so its process of "${vm}" is killed to keep the VM from running twice`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: 'See which host owns the VM now by running "dwcp status" on a host of the cluster.',
+    hint: 'See which host owns the VM now by running "dwcp vm list --all" on a host of the cluster.',
   });
 }

@@ -278,7 +278,7 @@ function leftoverProcessError(vm: string, host: string): DwcpError {
 function failoverSupersededError(vm: string): DwcpError {
   const what = `the failover was abandoned: right after this host took over "${vm}", the VM was stopped or taken by another host`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: 'See where the VM is with: dwcp status',
+    hint: 'See where the VM is with: dwcp vm list --all',
   });
 }
 

@@ -234,7 +234,7 @@ function claimOutcomeOf(vm: string, host: string, result: ClaimResult): Outcome<
       return failed(mayAlreadyRunError(vm, host, result.pid));
     case 'notTaken': {
       const what = `the cluster rejected the request to take over "${vm}" (${result.code})`;
-      const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';
+      const hint = 'Its owner changed meanwhile. See who owns it with: dwcp vm list --all';
       return failed(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }
     case 'failed':

@@ -134,5 +134,7 @@ function nothingToResolveError(vm: string, host: string, decision: DifferenceDec
 
 function notResumableError(vm: string): DwcpError {
   const what = `"${vm}" was not resumed: it has been stopped, resumed or given to another host`;
-  return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint: 'See where it is with: dwcp status' });
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: 'See where it is with: dwcp vm list --all',
+  });
 }

@@ -151,7 +151,7 @@ export class DryRuns {
   #predictedPrepareRefusal(guestName: string): DwcpError | null {
     const { id, ownership } = this.#nodeOptions;
     const { owner = id, migration = null } = ownership.get(guestName) ?? {};
-    const hint = 'See the owner and migration of each VM with: dwcp status';
+    const hint = 'See the owner and migration of each VM with: dwcp vm list --all';
     if (owner !== id) {
       return new DwcpError(
         'ERR_DWCP_NOT_OWNER',

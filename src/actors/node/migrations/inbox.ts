@@ -60,7 +60,7 @@ export class MigrationInbox {
         'ERR_DWCP_MIGRATION_UNKNOWN',
         `the migration cannot continue: the destination ${this.#options.id} has no migration ${migrationId} in progress`,
         {
-          hint: 'That agent may have restarted. Check where the VM is with "dwcp status" before you migrate it again.',
+          hint: 'That agent may have restarted. Check where the VM is with "dwcp vm list --all" before you migrate it again.',
         },
       );
       this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);

@@ -48,7 +48,7 @@ export function restoreFromArrivalRecord(
   state.failure = new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
     `${what} from ${state.options.self}, whose agent was down; the VM may have run there and written to its disks`,
-    { hint: 'See who owns the VM, and whether it runs, with: dwcp status' },
+    { hint: 'See who owns the VM, and whether it runs, with: dwcp vm list --all' },
   );
   state.isVmProcessGone = true;
   proposeAbort(state, what);

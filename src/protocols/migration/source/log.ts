@@ -47,6 +47,6 @@ export function prepareRefusedError(
   const owner = vm === null ? 'nobody' : `"${vm.owner}"`;
   const what = `the cluster refused to prepare the migration (reason code: ${code}); according to the cluster's record of which host may run each VM, ${owner} owns "${guestName}"`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: 'See who owns it with: dwcp status',
+    hint: 'See who owns it with: dwcp vm list --all',
   });
 }

@@ -294,7 +294,7 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
     state.isVmLostOrReassigned = true;
     const what = `the paused process of "${guestName}" that a migration left on this host was killed: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-      hint: 'See where it is with: dwcp status',
+      hint: 'See where it is with: dwcp vm list --all',
     });
   } else if (
     !state.hasPeerResumedVm &&
@@ -304,7 +304,7 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
     state.isVmLostOrReassigned = true;
     const what = `"${guestName}" was handed over to ${state.options.to}, which never reported that the VM runs: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'The paused process that the migration left on the source was killed. See who owns the VM with: dwcp status',
+      hint: 'The paused process that the migration left on the source was killed. See who owns the VM with: dwcp vm list --all',
     });
   }
   state.cancelTimer('outcome');

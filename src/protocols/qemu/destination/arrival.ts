@@ -85,7 +85,7 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
 /** The arrival may end while the agent takes over the VM's files, which precedes the resume. */
 function refuseLateResume(state: ArrivalState): void {
   const what = 'the VM was not resumed on the destination: the agent there stopped waiting for it';
-  const hint = 'See where the VM is and whether it runs with: dwcp status';
+  const hint = 'See where the VM is and whether it runs with: dwcp vm list --all';
   state.emit({ type: 'answerResume', failure: new DwcpError('ERR_DWCP_CLOSED', what, { hint }) });
 }
 
@@ -212,7 +212,7 @@ function endArrival(state: ArrivalState, ending: ArrivalEnding): void {
         'ERR_DWCP_CLOSED',
         'it is unknown whether the VM resumed on the destination: the agent there stopped waiting for QEMU to confirm the resume',
         {
-          hint: 'The agent is stopping, or the migration has ended. See where the VM is and whether it runs with: dwcp status',
+          hint: 'The agent is stopping, or the migration has ended. See where the VM is and whether it runs with: dwcp vm list --all',
         },
       ),
     );
