@@ -2,6 +2,7 @@
  * The cluster's certificate authority (CA). Whoever holds its key decides which hosts may connect.
  */
 import { webcrypto } from 'node:crypto';
+import { isIP } from 'node:net';
 import { DwcpError } from '../util/errors.ts';
 import { checkNodeId, nodeUri } from './node-id.ts';
 import { loadX509 } from './x509.ts';
@@ -87,7 +88,11 @@ export async function signNodeCertificate(
         x509.ExtendedKeyUsage.serverAuth,
         x509.ExtendedKeyUsage.clientAuth,
       ]),
-      new x509.SubjectAlternativeNameExtension([{ type: 'url', value: nodeUri(nodeId) }]),
+      new x509.SubjectAlternativeNameExtension([
+        { type: 'url', value: nodeUri(nodeId) },
+        // dwcp reads only the URI. Other TLS clients check this name, and no other host has it.
+        { type: isIP(nodeId) ? 'ip' : 'dns', value: nodeId },
+      ]),
       await x509.AuthorityKeyIdentifierExtension.create(issuer),
     ],
   });

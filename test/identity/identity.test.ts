@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
 import { chmodSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { checkServerIdentity } from 'node:tls';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import {
   loadAuthority,
@@ -21,6 +23,20 @@ test("a host's identity loads unchanged from its saved files, which only their o
   const files = saveNodeIdentity(join(directory, 'node'), identity);
   assert.deepEqual(loadNode(files), identity);
   for (const path of Object.values(files)) assert.equal(statSync(path).mode & 0o777, 0o600);
+});
+
+test("a TLS client's usual check accepts a certificate under its host's name, and under no other", async () => {
+  const authority = await createAuthority();
+  const names = ['host-a', 'host_b.example', '10.0.0.1'];
+  for (const host of names) {
+    const certificate = new X509Certificate(
+      (await issueNodeIdentity(authority, host)).certificatePem,
+    );
+    // Like Go, ignore the subject.
+    const peer = { ...certificate.toLegacyObject(), subject: {} as never };
+    const isAccepted = (name: string) => checkServerIdentity(name, peer) === undefined;
+    assert.deepEqual([...names, 'localhost', '127.0.0.1'].filter(isAccepted), [host]);
+  }
 });
 
 test('saving a CA never overwrites an existing one', async () => {

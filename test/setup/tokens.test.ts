@@ -8,10 +8,11 @@ import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
 import { completionCandidates } from '../../src/cli/completion.ts';
 import { buildProgram } from '../../src/cli/main.ts';
-import { createAuthority } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveAuthority } from '../../src/identity/files.ts';
 import {
   createJoinSecret,
+  isRenewalDue,
   redeemJoinToken,
   renewCertificate,
 } from '../../src/identity/online/grants.ts';
@@ -61,6 +62,14 @@ test('a join token grants one unused host name to one key, and only a valid memb
   await assert.rejects(renewCertificate(ca, new X509Certificate(pem), no), /not in the cluster/);
   await redeemJoinToken(ca, request(await createJoinSecret(ca, 'b', Date.now() + 600_000)), no);
   await assert.rejects(renewCertificate(ca, new X509Certificate(pem), yes), /was revoked/);
+});
+
+test("a fresh certificate is due for renewal only if it lacks its host's DNS name", async () => {
+  const { certificatePem } = await issueNodeIdentity(await createAuthority(), 'a');
+  const certificate = new X509Certificate(certificatePem);
+  assert.equal(isRenewalDue(certificate), false);
+  Object.defineProperty(certificate, 'subjectAltName', { value: 'URI:dwcp:node:a' });
+  assert.equal(isRenewalDue(certificate), true);
 });
 
 test('rejected join tokens are answered one at a time, without delaying a valid token', async (t) => {

@@ -61,10 +61,12 @@ export function certifiedHosts(directory: string): readonly string[] {
     .filter((host) => serialsIssuedTo(directory, host).length > 0);
 }
 
+/** A certificate from 0.3.0 is due at once, because it lacks the name that other TLS clients check. */
 export function isRenewalDue(certificate: X509Certificate): boolean {
   return (
+    !/\b(?:DNS|IP Address):/.test(certificate.subjectAltName ?? '') ||
     Date.parse(certificate.validTo) - Date.now() <
-    (NODE_VALIDITY_DAYS - CERTIFICATE_RENEWAL_AGE_DAYS) * DAY_MS
+      (NODE_VALIDITY_DAYS - CERTIFICATE_RENEWAL_AGE_DAYS) * DAY_MS
   );
 }
 
