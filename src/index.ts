@@ -7,13 +7,11 @@
  *   const receipt = await node.migrate(name, { to: 'host-b' }).done;
  */
 
-import { realDependencies } from './actors/assembly/real-dependencies.ts';
-import { startNodeFrom } from './actors/assembly/start.ts';
 import type { Agent, StartAgentOptions } from './api/agent.ts';
 import type { DwcpNode } from './api/node.ts';
 import type { StartNodeOptions } from './api.ts';
-import { memoryGuest } from './hypervisors/memory/memory-guest.ts';
-import { qemuGuest } from './hypervisors/qemu/driver/qemu-guest.ts';
+import { memoryGuest } from './hypervisors/memory/handle.ts';
+import { qemuGuest } from './hypervisors/qemu/driver/handle.ts';
 
 export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actor-definition.ts';
@@ -32,8 +30,9 @@ export type {
 export type * from './api/status.ts';
 export type * from './api/streams.ts';
 export { type LibvirtGuestOptions, libvirtGuest } from './hypervisors/libvirt/libvirt-guest.ts';
-export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory/memory-guest.ts';
-export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu/driver/qemu-guest.ts';
+export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory/handle.ts';
+export { qemuGuest } from './hypervisors/qemu/driver/handle.ts';
+export type { QemuGuestOptions } from './hypervisors/qemu/driver/qemu-guest.ts';
 export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 export type {
   DefinedDomain,
@@ -164,5 +163,7 @@ export async function startAgent(options: StartAgentOptions = {}): Promise<Agent
  * and leaves nothing running.
  */
 export async function startNode(options: StartNodeOptions): Promise<DwcpNode> {
-  return startNodeFrom(options, realDependencies(options));
+  // The whole runtime loads now, so neither an import of dwcp nor a migration waits for it.
+  const { startRealNode } = await import('./actors/assembly/real-dependencies.ts');
+  return startRealNode(options);
 }

@@ -2,8 +2,8 @@
 
 import { z } from 'zod';
 import type { GuestHandle, QemuBinary } from '../api.ts';
-import type { memoryGuest } from '../hypervisors/memory/memory-guest.ts';
-import type { qemuGuest } from '../hypervisors/qemu/driver/qemu-guest.ts';
+import type { memoryGuest } from '../hypervisors/memory/handle.ts';
+import type { qemuGuest } from '../hypervisors/qemu/driver/handle.ts';
 import { DwcpError } from '../util/errors.ts';
 import { validateInput } from '../util/input/validate.ts';
 

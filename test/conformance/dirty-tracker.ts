@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { memoryGuest } from '../../src/hypervisors/memory/handle.ts';
 import { mapGuestMemory } from '../../src/hypervisors/memory/memory.ts';
-import { memoryGuest } from '../../src/hypervisors/memory/memory-guest.ts';
 import type { NativeMemoryGuest } from '../../src/hypervisors/memory/process.ts';
 import {
   createDirtyTracker,

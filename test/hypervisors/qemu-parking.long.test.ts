@@ -14,7 +14,8 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
-import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import { qemuGuest } from '../../src/hypervisors/qemu/driver/handle.ts';
+import { qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import type { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { toPromise } from '../../src/util/promised.ts';

@@ -21,7 +21,8 @@ import {
 } from '../../src/hypervisors/process/control.ts';
 import { commandLine, descriptorLinks, openFdPathsOf } from '../../src/hypervisors/process/find.ts';
 import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
-import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import { qemuGuest } from '../../src/hypervisors/qemu/driver/handle.ts';
+import { qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import { memoryBackendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
 import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';

@@ -8,7 +8,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { memoryGuest, memoryHypervisor } from '../../src/hypervisors/memory/memory-guest.ts';
+import { memoryGuest } from '../../src/hypervisors/memory/handle.ts';
+import { memoryHypervisor } from '../../src/hypervisors/memory/memory-guest.ts';
 import type {
   Guest,
   IncomingGuest,

@@ -2,7 +2,7 @@
  * The production implementations of a node's I/O interfaces: files, TLS, native streams and VMs.
  */
 
-import type { StartNodeOptions } from '../../api.ts';
+import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import { withMountChecks } from '../../hypervisors/host/mounts.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
@@ -37,10 +37,19 @@ import { completeFromPromise, toPromise } from '../../util/promised.ts';
 import { runToCompletion } from '../../util/slices.ts';
 import { createPbftDependencies } from '../pbft/open.ts';
 import { realVmPorts } from '../vms/real-ports.ts';
-import type { NodeDependencies, NodeRaftLog, PbftStorageAndKeys } from './start.ts';
+import {
+  type NodeDependencies,
+  type NodeRaftLog,
+  type PbftStorageAndKeys,
+  startNodeFrom,
+} from './start.ts';
 
 /** The time limit of the placement solver. Short, because an operator is waiting for the plan. */
 const SOLVER_TIME_LIMIT_SECONDS = 5;
+
+export function startRealNode(options: StartNodeOptions): Promise<DwcpNode> {
+  return startNodeFrom(options, realDependencies(options));
+}
 
 export function realDependencies(options: StartNodeOptions): NodeDependencies {
   const { dataDir, qemu, contentCache, memoryOvercommit } = options;

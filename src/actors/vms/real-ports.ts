@@ -9,14 +9,15 @@ import { requireMounts } from '../../hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
 import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { findMissingState } from '../../hypervisors/libvirt/real/firmware-state.ts';
-import { memoryGuest } from '../../hypervisors/memory/memory-guest.ts';
+import { memoryGuest } from '../../hypervisors/memory/handle.ts';
 import { isAlive } from '../../hypervisors/process/control.ts';
 import { watchProgress } from '../../hypervisors/process/progress.ts';
 import {
   readTemplateFingerprints,
   refuseChangedTemplates,
 } from '../../hypervisors/qemu/disks/templates.ts';
-import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu/driver/qemu-guest.ts';
+import { qemuGuest } from '../../hypervisors/qemu/driver/handle.ts';
+import { DEFAULT_QEMU } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { checkTpmBoot } from '../../hypervisors/qemu/tpm/boot.ts';
 import { imageDirectoriesOf } from '../../hypervisors/storage/image-directories.ts';

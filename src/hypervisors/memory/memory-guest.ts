@@ -5,11 +5,9 @@ import { randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { z } from 'zod';
 import type {
   Guest,
   GuestDescription,
-  GuestHandle,
   GuestReference,
   Hypervisor,
   IncomingGuest,
@@ -23,8 +21,6 @@ import {
   outcomeOf,
   succeeded,
 } from '../../util/errors.ts';
-import { integerInRange, numberInRange } from '../../util/input/schemas.ts';
-import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from '../process/control.ts';
 import { moveOutOfAgentCgroup } from '../process/control-group.ts';
@@ -45,58 +41,6 @@ import { connectToGuest, openFrozenGuest } from './process.ts';
 const GUEST_BINARY_PATH = fileURLToPath(
   new URL('../../../../native/build/Release/dwcp-guest', import.meta.url),
 );
-
-/** A test VM: a process whose workload keeps writing and checking its own memory. */
-export interface MemoryGuestOptions {
-  readonly name: string;
-  /** A multiple of 4096, at least 1 MiB. */
-  readonly memoryBytes: number;
-  /** Distinct pages written per second, times the page size. Default 0. */
-  readonly dirtyBytesPerSec?: number;
-  /** The size of the part of memory that the guest keeps rewriting. Default: all of the memory. */
-  readonly workingSetBytes?: number;
-  /** Share of pages that start as zeros, 0 to 1. Default 0.25. */
-  readonly zeroShare?: number;
-}
-
-/** Starts a guest process that outlives this one. */
-export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
-  const {
-    name,
-    memoryBytes,
-    dirtyBytesPerSec = 0,
-    workingSetBytes = 0,
-    zeroShare = 0.25,
-  } = options;
-  const flags = [
-    ...['--dirty-rate', String(dirtyBytesPerSec), '--working-set', String(workingSetBytes)],
-    ...['--zero-permille', String(Math.round(zeroShare * 1000))],
-  ];
-  return {
-    kind: 'memory',
-    name,
-    check: () => validateInput(optionsSchema, 'the options', options),
-    open: ({ dataDir }) =>
-      new Promise<Guest>((resolve, reject) => {
-        launchGuestProcess({ dataDir, name, sizeBytes: memoryBytes, flags }, (outcome) =>
-          outcome.ok ? resolve(outcome.value) : reject(outcome.error),
-        );
-      }),
-  };
-}
-
-const amount = integerInRange({ min: 0, max: Number.MAX_SAFE_INTEGER });
-
-const optionsSchema = z.object({
-  memoryBytes: integerInRange({
-    min: 2 ** 20,
-    max: Number.MAX_SAFE_INTEGER,
-    multipleOf: PAGE_BYTES,
-  }),
-  dirtyBytesPerSec: amount.optional(),
-  workingSetBytes: amount.optional(),
-  zeroShare: numberInRange({ min: 0, max: 1 }).optional(),
-});
 
 export function memoryHypervisor(
   options: HostMemorySettings & { readonly dataDir: string },
@@ -240,7 +184,7 @@ interface LaunchOptions {
   readonly flags: readonly string[];
 }
 
-function launchGuestProcess(options: LaunchOptions, done: Completion<MemoryGuest>): void {
+export function launchGuestProcess(options: LaunchOptions, done: Completion<MemoryGuest>): void {
   const directory = guestDirectory(options.dataDir);
   let logFd: number;
   try {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { DwcpNode } from '../../../src/api/node.ts';
 import type { VmSpec } from '../../../src/api.ts';
-import { memoryGuest } from '../../../src/hypervisors/memory/memory-guest.ts';
+import { memoryGuest } from '../../../src/hypervisors/memory/handle.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { type EmbedderCase, HOSTS, type TestCluster } from './cluster.ts';
 import { faultsOf, probe } from './probe-actor.ts';

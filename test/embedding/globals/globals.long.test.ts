@@ -49,8 +49,10 @@ test('starting and stopping a node changes no global state', () => {
   assert.deepEqual(changes['a node'], []);
 });
 
-test('importing dwcp does not load gRPC, prom-client or yaml, which only the full agent needs', () => {
-  const entry = fileURLToPath(new URL('../../../src/index.js', import.meta.url));
+test('a bare node does not load gRPC, prom-client or yaml, which only the full agent needs', () => {
+  const entry = fileURLToPath(
+    new URL('../../../src/actors/assembly/real-dependencies.js', import.meta.url),
+  );
   const code = `import(process.argv[1]).then(() => console.log(Object.keys(require.cache).join()))`;
   const loaded = execFileSync(process.execPath, ['--eval', code, entry], { encoding: 'utf8' });
   assert.match(loaded, /node_modules\/nact\//);

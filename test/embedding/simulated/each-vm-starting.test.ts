@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DwcpNode } from '../../../src/api/node.ts';
-import { memoryGuest } from '../../../src/hypervisors/memory/memory-guest.ts';
+import { memoryGuest } from '../../../src/hypervisors/memory/handle.ts';
 import { type EmbedderCase, HOSTS } from '../../conformance/embedder/cluster.ts';
 import { Follower, followAll, SPEC } from '../../conformance/embedder/each-vm.ts';
 import { probe } from '../../conformance/embedder/probe-actor.ts';

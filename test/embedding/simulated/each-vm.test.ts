@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startupGates } from '../../../src/actors/embedder/startup-gate.ts';
 import type { DwcpNode } from '../../../src/api/node.ts';
-import { memoryGuest } from '../../../src/hypervisors/memory/memory-guest.ts';
+import { memoryGuest } from '../../../src/hypervisors/memory/handle.ts';
 import type { EmbedderCase, Host, TestCluster } from '../../conformance/embedder/cluster.ts';
 import {
   eachVmCases,

@@ -9,7 +9,7 @@ import {
   HUGE_PAGE_BYTES,
   hugeTmpfsProblem,
 } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
-import { qemuGuest } from '../../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import { qemuGuest } from '../../../src/hypervisors/qemu/driver/handle.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import { toPromise } from '../../../src/util/promised.ts';

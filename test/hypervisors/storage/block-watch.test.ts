@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { qemuGuest } from '../../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import { qemuGuest } from '../../../src/hypervisors/qemu/driver/handle.ts';
 import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { RealQemuProcess } from '../../../src/hypervisors/qemu/process.ts';
 import { BlockDeviceWatch } from '../../../src/hypervisors/qemu/real/block-watch.ts';

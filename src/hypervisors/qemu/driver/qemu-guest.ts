@@ -1,10 +1,8 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
-import { z } from 'zod';
 import type { GuestDescription } from '../../../ports/guest-description.ts';
 import type {
   Guest,
-  GuestHandle,
   GuestHostSettings,
   Hypervisor,
   QemuToManage,
@@ -17,8 +15,6 @@ import {
 } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { commandArgument, path } from '../../../util/input/schemas.ts';
-import { validateInput } from '../../../util/input/validate.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { awaitOwnEventLoopTurn } from '../../host/own-turn.ts';
 import { valueIfPresent } from '../../host/record-file.ts';
@@ -91,79 +87,83 @@ export type QemuGuestOptions = {
     }
 );
 
-/** Describes a QEMU VM for `node.adopt`. */
-export function qemuGuest(options: QemuGuestOptions): GuestHandle {
+export async function openQemuGuest(
+  options: QemuGuestOptions,
+  host: GuestHostSettings,
+): Promise<Guest> {
   const { name, sharedDisks = [] } = options;
-  const open = async (host: GuestHostSettings): Promise<Guest> => {
-    const { dataDir, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM, onProgress } = host;
-    const runDirectory = makeRunDirectory(dataDir);
-    const commonOptions = { name, sharedDisks, runDirectory, directUnderKvm };
-    try {
-      if ('qmpPath' in options) {
-        const runningQemu = await inspectRunningQemu(dataDir, options.qmpPath);
-        await awaitStarted(runningQemu.process);
-        await refuseStaleOpenImages(dataDir, name, runningQemu.process.pid);
-        const { guest } = await manageQemu({
-          ...commonOptions,
-          ...runningQemu,
-          qemu: host.qemu ?? DEFAULT_QEMU,
-        });
-        await removeStaleRunDirectories(dataDir, options.qmpPath, runDirectory);
-        return guest;
-      }
-      const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
-      const inlinedArgs = await inlineConfigFiles(options.args, '');
-      const { args, attachments = [] } = network
-        ? parseDefinedTaps(inlinedArgs)
-        : { args: inlinedArgs };
-      if (isForeign) await checkDefinedVmFilesAllowed({ dataDir, qemu }, name, args);
-      await refuseStaleImagesInArgs(dataDir, name, args);
-      const ram = new AgentOwnedRam(args, { directUnderKvm });
-      const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
-      const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>
-        withConsolePortsReserved({ vm: name, args }, async (argsWithConsoles) => {
-          const start = {
-            vm: name,
-            qemu,
-            args: argsWithConsoles,
-            runDirectory,
-            descriptors,
-            onProgress,
-          };
-          const account = async () =>
-            admitAccount(name, await resolveConfinement(name, args), isForeign ? qemu.allow : {});
-          const argsWithTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
-          return launchManagedQemu({ ...start, args: argsWithTpm }, sharedDisks, isForeign);
-        });
-      const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
-      const monitors = readMonitors(readCommandLine(args), '/', '');
-      const { guest } = await manageQemu({ ...commonOptions, args, monitors, qemu, ...started });
-      await refuseStaleOpenImages(dataDir, name, started.process.pid);
+  const { dataDir, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM, onProgress } = host;
+  const runDirectory = makeRunDirectory(dataDir);
+  const commonOptions = { name, sharedDisks, runDirectory, directUnderKvm };
+  try {
+    if ('qmpPath' in options) {
+      const runningQemu = await inspectRunningQemu(dataDir, options.qmpPath);
+      await awaitStarted(runningQemu.process);
+      await refuseStaleOpenImages(dataDir, name, runningQemu.process.pid);
+      const { guest } = await manageQemu({
+        ...commonOptions,
+        ...runningQemu,
+        qemu: host.qemu ?? DEFAULT_QEMU,
+      });
+      await removeStaleRunDirectories(dataDir, options.qmpPath, runDirectory);
       return guest;
-    } catch (error) {
-      await killRunProcesses(runDirectory);
-      await removeRunDirectory(runDirectory);
-      throw error;
     }
-  };
-  const describeQemu = async (): Promise<QemuToManage> =>
-    'qmpPath' in options
-      ? { sharedDisks, pid: await socketListenerPid(options.qmpPath) }
-      : { sharedDisks, args: options.args };
-  const check = (): void => checkOptions(options);
-  const handle = { kind: 'qemu', name, check, describeQemu, open } as const;
-  if (!('qmpPath' in options)) return handle;
-  const declareAgain: NonNullable<GuestHandle['declareAgain']> = async ({ dataDir, pid }) => {
-    if ((await socketListenerPid(options.qmpPath)) !== pid) return false;
-    for (const { run, record } of QemuRunDirectories.in(dataDir).listReadableRecords()) {
-      // Another VM's socket may be on storage that hangs.
-      if ((await socketListenerPid(record.qmpPath).catch(() => null)) !== pid) continue;
-      run.writeGuestRecord({ ...(valueIfPresent(run.guest()) ?? record), sharedDisks });
-      return true;
-    }
-    return false;
-  };
-  return { ...handle, declareAgain, adoptsProcess: true };
+    const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
+    const inlinedArgs = await inlineConfigFiles(options.args, '');
+    const { args, attachments = [] } = network
+      ? parseDefinedTaps(inlinedArgs)
+      : { args: inlinedArgs };
+    if (isForeign) await checkDefinedVmFilesAllowed({ dataDir, qemu }, name, args);
+    await refuseStaleImagesInArgs(dataDir, name, args);
+    const ram = new AgentOwnedRam(args, { directUnderKvm });
+    const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
+    const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>
+      withConsolePortsReserved({ vm: name, args }, async (argsWithConsoles) => {
+        const start = {
+          vm: name,
+          qemu,
+          args: argsWithConsoles,
+          runDirectory,
+          descriptors,
+          onProgress,
+        };
+        const account = async () =>
+          admitAccount(name, await resolveConfinement(name, args), isForeign ? qemu.allow : {});
+        const argsWithTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
+        return launchManagedQemu({ ...start, args: argsWithTpm }, sharedDisks, isForeign);
+      });
+    const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
+    const monitors = readMonitors(readCommandLine(args), '/', '');
+    const { guest } = await manageQemu({ ...commonOptions, args, monitors, qemu, ...started });
+    await refuseStaleOpenImages(dataDir, name, started.process.pid);
+    return guest;
+  } catch (error) {
+    await killRunProcesses(runDirectory);
+    await removeRunDirectory(runDirectory);
+    throw error;
+  }
+}
+
+export async function describeQemu(options: QemuGuestOptions): Promise<QemuToManage> {
+  const { sharedDisks = [] } = options;
+  return 'qmpPath' in options
+    ? { sharedDisks, pid: await socketListenerPid(options.qmpPath) }
+    : { sharedDisks, args: options.args };
+}
+
+/** See `GuestHandle.declareAgain`. */
+export async function declareAgain(
+  { qmpPath, sharedDisks = [] }: Extract<QemuGuestOptions, { qmpPath: string }>,
+  { dataDir, pid }: { readonly dataDir: string; readonly pid: number },
+): Promise<boolean> {
+  if ((await socketListenerPid(qmpPath)) !== pid) return false;
+  for (const { run, record } of QemuRunDirectories.in(dataDir).listReadableRecords()) {
+    // Another VM's socket may be on storage that hangs.
+    if ((await socketListenerPid(record.qmpPath).catch(() => null)) !== pid) continue;
+    run.writeGuestRecord({ ...(valueIfPresent(run.guest()) ?? record), sharedDisks });
+    return true;
+  }
+  return false;
 }
 
 async function launchManagedQemu(
@@ -204,12 +204,6 @@ async function removeStaleRunDirectories(
     if (run.directory !== currentRunDirectory && record.qmpPath === qmpPath)
       await removeRunDirectory(run.directory);
   }
-}
-
-function checkOptions(options: QemuGuestOptions): void {
-  if ('qmpPath' in options) validateInput(path, 'qmpPath', options.qmpPath);
-  else validateInput(z.array(commandArgument), 'args', options.args);
-  validateInput(z.array(path), 'sharedDisks', options.sharedDisks ?? []);
 }
 
 export function qemuHypervisor(
