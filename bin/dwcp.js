@@ -1,7 +1,9 @@
 #!/usr/bin/env node
 // In a checkout this builds what is stale first; in an installed package everything is there already.
-import { existsSync } from 'node:fs';
+import { createRequire } from 'node:module';
 
+// An import of node:fs would load its promises and streams too.
+const { existsSync } = createRequire(import.meta.url)('node:fs');
 const setup = new URL('../scripts/setup.mjs', import.meta.url);
 if (
   existsSync(new URL('../.git', import.meta.url)) &&
@@ -12,5 +14,7 @@ if (
 }
 // The bundle starts faster, but these commands share modules with code that is not in it.
 const needsModules = ['sim', 'bench', 'demo'].includes(process.argv[2]);
-const { main } = await import(needsModules ? '../dist/src/cli/main.js' : '../dist/bundle/main.js');
+const { main } = needsModules
+  ? await import('../dist/src/cli/main.js')
+  : (await import('../dist/src/cli/bundle-loader.js')).loadBundle();
 await main(process.argv.slice(2));

@@ -53,6 +53,7 @@ const stage = mkdtempSync(join(tmpdir(), 'dwcp-package-'));
 process.on('exit', () => rmSync(stage, { recursive: true, force: true }));
 copyProgram();
 finishProgram();
+compileCommand();
 addSystemFiles();
 addDocuments();
 addControlFiles();
@@ -116,6 +117,12 @@ function finishProgram() {
   output('strip', '--strip-unneeded', ...binaries.filter((path) => !path.includes(RUNTIME)));
   const unmet = unmetNeeds(binaries);
   if (unmet.length > 0) fail(`a host has only ${LIBRARY_DEPENDS}, but:\n  ${unmet.join('\n  ')}`);
+}
+
+/** Replaces the checkout's code cache by one for the package's own Node. */
+function compileCommand() {
+  const script = join(stage, HOME, 'scripts/code-cache.mjs');
+  execFileSync(join(stage, files.node), [script], { stdio: 'pipe' });
 }
 
 function addSystemFiles() {

@@ -25,6 +25,7 @@ const ADDON = 'native/build/Release/dwcp.node';
 const WIRE = 'scripts/wire.mjs';
 const GENERATORS = [WIRE, 'scripts/wire-admin.mjs', 'scripts/wire-types.mjs'];
 const BUNDLE = 'scripts/bundle.mjs';
+const CODE_CACHE = 'scripts/code-cache.mjs';
 
 const header = (name) => `echo '#include <${name}>' | g++ -E -x c++ - > /dev/null`;
 const BUILD_TOOLS = [
@@ -118,6 +119,7 @@ export function setUpIfTouched() {
     'scripts/setup.mjs',
     ...GENERATORS,
     BUNDLE,
+    CODE_CACHE,
   ];
   const isSetUp = [stamp, ...OUTPUTS.map((path) => join(root, path))].every(existsSync);
   if (isSetUp && !wasTouched(inputs, statSync(stamp).mtimeMs)) return;
@@ -194,8 +196,17 @@ export function setUp({
   // Nothing can be fetched from inside the lab, so the guests of the demo are built too.
   if (kvm) fetchGuests(['kvm-lab', 'kvm-reader', 'counter']);
   step('TypeScript', COMPILED, 'dist/src', () => run(packageBin('tsc'), ['-p', '.']));
-  const bundled = ['src', 'tsconfig.json', 'package-lock.json', BUNDLE];
-  step('bundle', bundled, 'dist/bundle/main.js', () => run(process.execPath, [BUNDLE]));
+  const bundled = ['src', 'tsconfig.json', ...wireInputs, BUNDLE, CODE_CACHE];
+  step('bundle', bundled, 'dist/bundle/main.js', () => {
+    run(process.execPath, [BUNDLE]);
+    writeCodeCache();
+  });
+}
+
+/** Commands also work without the cache, so a failure does not stop the build. */
+function writeCodeCache() {
+  const { status } = spawnSync(process.execPath, [CODE_CACHE], { cwd: root, stdio: 'ignore' });
+  if (status !== 0) console.error(`dwcp setup: ${CODE_CACHE} failed, so commands start slowly`);
 }
 
 /**
@@ -203,7 +214,9 @@ export function setUp({
  * built here, without installing system packages, which a library must not do.
  */
 function setUpInstalled() {
-  if (existsSync(join(root, 'tsconfig.json')) || addonLoads()) return;
+  if (existsSync(join(root, 'tsconfig.json'))) return;
+  writeCodeCache();
+  if (addonLoads()) return;
   ensureTools(BUILD_TOOLS, { mayInstall: false });
   setUpNative();
 }

@@ -14,9 +14,9 @@ export function adminService(protoFile) {
   }
   const table = (refer) => `{\n${rpcs.map((rpc) => row(rpc, refer)).join('')}}`;
   return {
-    code: `\nexport const adminRpcs = ${table(qualifiedName)};\n`,
+    code: `\nexport const adminRpcs = ${table((message) => `() => ${qualifiedName(message)}`)};\n`,
     types: [
-      `\nexport const adminRpcs: ${table((message) => `typeof ${qualifiedName(message)}`)};`,
+      `\nexport const adminRpcs: ${table((message) => `() => typeof ${qualifiedName(message)}`)};`,
       `export interface AdminRpcs ${table((message) => `admin.${typeName(message)}`)}`,
       `export namespace admin {\n${[...messages].map(declaration).join('')}}\n`,
     ].join('\n'),

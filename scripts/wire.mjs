@@ -54,13 +54,23 @@ function runtime() {
   return `/*\n${read('LICENSE')}*/\n${patch(isolated, /\/\/# sourceMappingURL=.*/, '')}`;
 }
 
-function classes() {
-  return promisify(pbjs.main)([
+/** A command uses a few of the hundreds of classes, so each is made at its first use. */
+const DEFINE_LAZILY = `
+function $defineLazily(scope, name, make) {
+    const define = (property) => $Object.defineProperty(scope, name, { configurable: true, enumerable: true, ...property });
+    define({ get: () => define({ value: make(), writable: true })[name] });
+}
+`;
+
+async function classes() {
+  const code = await promisify(pbjs.main)([
     ...['--target', 'static-module', '--wrap', 'esm', '--force-number', '--path', protoDirectory],
     ...['--no-comments', '--dependency', './protobuf.cjs'],
     ...UNUSED.map((name) => `--no-${name}`),
     ...protoFiles,
   ]);
+  const definition = /^ {4}dwcp\.(\w+) = \((function\(\) \{$.*?^ {4}\})\)\(\);/gms;
+  return code.replace(definition, '    $$defineLazily(dwcp, "$1", $2);') + DEFINE_LAZILY;
 }
 
 function patch(text, pattern, replacement) {

@@ -92,10 +92,10 @@ export class AdminClient {
       this.#address,
       clientCredentials(options.identity, options.expectedNode),
       {
-        // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
-        // the name check.
+        // The credentials check the node id. Older certificates have no DNS name.
         'grpc.ssl_target_name_override': 'dwcp',
         'grpc.max_receive_message_length': REPLY_BYTES_MAX,
+        'grpc.enable_channelz': 0,
       },
     );
   }

@@ -26,7 +26,7 @@ import {
 } from '../ports/vmm/host.ts';
 import { subnetSchema } from '../protocols/libvirt/allow/subnets.ts';
 import { address, byteAmount, flag, keyword, nodeId, path } from '../util/input/schemas.ts';
-import { WEB_UI_ACTIONS } from './web-ui/actions.ts';
+import { WEB_UI_ACTIONS } from './web-ui/permissions.ts';
 
 export type AgentConfig = z.output<typeof agentConfigSchema>;
 

@@ -2,10 +2,11 @@
  * Shows a migration's progress on stderr: a progress bar on a terminal, otherwise one line per step
  * or round.
  */
-import { Presets, SingleBar } from 'cli-progress';
+
 import { describeHeldMigration } from '../agent/hold-text.ts';
 import type { MigrationProgress, MigrationStatus, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
+import { createProgressBar } from './progress-bar.ts';
 
 /** The name that users see for each phase. The web UI has the same table in `views.js`. */
 export const PHASE_LABELS: Readonly<Record<MigrationProgress['phase'], string>> = {
@@ -31,15 +32,7 @@ export function createMigrationDisplay(): MigrationDisplay {
 }
 
 function createBarDisplay(): MigrationDisplay {
-  const bar = new SingleBar(
-    {
-      format: '{bar} {percentage}% | {facts}',
-      stream: process.stderr,
-      hideCursor: true,
-      barsize: 24,
-    },
-    Presets.shades_classic,
-  );
+  const bar = createProgressBar({ format: '{bar} {percentage}% | {facts}' });
   bar.start(100, 0, { facts: PHASE_LABELS.preflight });
   return {
     update: (progress) =>

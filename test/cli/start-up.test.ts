@@ -1,12 +1,59 @@
+/** Guards the start-up time of commands without timing them: by what they load. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { test } from 'node:test';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { stringify } from 'yaml';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
+import { saveNodeIdentity } from '../../src/identity/files.ts';
+import { checkout } from '../tidy/source-file.ts';
 
-test('declaring the commands does not load zod, so that dwcp --help stays fast', () => {
-  const main = new URL('../../src/cli/main.js', import.meta.url).href;
-  // Loading zod defines this global.
-  const code = `import(process.argv[1]).then(() => console.log('__zod_globalConfig' in globalThis))`;
-  const isLoaded = (module: string): string =>
-    execFileSync(process.execPath, ['--eval', code, module], { encoding: 'utf8' }).trim();
-  assert.deepEqual([isLoaded(main), isLoaded('zod')], ['false', 'true']);
-});
+const PROGRAM = `
+  import { createRequire } from 'node:module';
+  import { loadBundle, loadedFiles } from './dist/src/cli/bundle-loader.js';
+  await loadBundle().main(process.argv.slice(1));
+  process.exitCode = 0;
+  const files = [...loadedFiles].map(([name, { script }]) => [name, script.cachedDataRejected]);
+  const outside = Object.keys(createRequire(import.meta.url).cache);
+  console.log(JSON.stringify({ files, outside }));
+`;
+
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-start-up-'));
+after(() => rmSync(directory, { recursive: true }));
+const config = join(directory, 'agent.yaml');
+const identity = saveNodeIdentity(directory, await issueNodeIdentity(await createAuthority(), 'a'));
+// Nothing can listen on port 0, so a command loads its client and then fails.
+const listen = '127.0.0.1:0';
+writeFileSync(config, stringify({ id: 'a', listen, admin: { listen }, dataDir: '.', identity }));
+
+function loadedBy(args: readonly string[]): { files: [string, boolean?][]; outside: string[] } {
+  const nodeArgs = ['--input-type=module', '--eval', PROGRAM, '--', ...args];
+  const options = { cwd: checkout, env: { DWCP_CONFIG: config }, stdio: 'pipe' } as const;
+  const lines = String(execFileSync(process.execPath, nodeArgs, options))
+    .trim()
+    .split('\n');
+  return JSON.parse(lines.at(-1) ?? '');
+}
+
+const BUDGETS = [
+  { args: ['--help'], kibMax: 450 },
+  { args: ['status'], kibMax: 1900 },
+  { args: ['vm', 'list'], kibMax: 1900 },
+  { args: ['completion', 'bash', 'migrate', ''], kibMax: 1900 },
+];
+
+for (const { args, kibMax } of BUDGETS) {
+  test(`dwcp ${args.join(' ')} loads at most ${kibMax} KiB of code, all from the code cache`, () => {
+    const { files, outside } = loadedBy(args);
+    assert.deepEqual(outside, []);
+    assert.deepEqual(
+      files.filter(([, isCacheRejected]) => isCacheRejected !== false),
+      [],
+    );
+    const texts = files.map(([name]) => readFileSync(join(checkout, 'dist/bundle', name), 'utf8'));
+    const kib = texts.join('').length >> 10;
+    assert.ok(kib <= kibMax, `${kib} KiB: load what only some commands need with "await import"`);
+  });
+}

@@ -163,8 +163,8 @@ describe('layers', () => {
 });
 
 describe('the command line', () => {
-  const light = /^(?:commander|cli-progress) /;
-  it('imports no package at startup except commander and cli-progress', () => {
+  const light = /^commander /;
+  it('imports no package at startup except commander', () => {
     const loaded = packagesAtStart(product, 'src/cli/main.ts');
     assert.ok(loaded.some((line) => light.test(line)));
     assert.deepEqual(
@@ -179,6 +179,13 @@ describe('the command line', () => {
       sourceFile('src/b.ts', "import { c } from 'c';"),
     ];
     assert.deepEqual(packagesAtStart(files, 'src/a.ts'), ['c in src/b.ts']);
+  });
+});
+
+describe('the library', () => {
+  it('imports no package except zod before a node starts', () => {
+    const packages = packagesAtStart(product, 'src/index.ts').map((line) => line.split(' ')[0]);
+    assert.deepEqual(packages, ['zod']);
   });
 });
 

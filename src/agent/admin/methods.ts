@@ -35,10 +35,10 @@ export const adminMethods: AdminMethods = Object.fromEntries(
     name,
     {
       ...rpc,
-      requestSerialize: (message: object) => encode(request, message),
-      requestDeserialize: (bytes: Buffer) => decode(request, bytes),
-      responseSerialize: (message: object) => encode(response, message),
-      responseDeserialize: (bytes: Buffer) => decode(response, bytes),
+      requestSerialize: (message: object) => encode(request(), message),
+      requestDeserialize: (bytes: Buffer) => decode(request(), bytes),
+      responseSerialize: (message: object) => encode(response(), message),
+      responseDeserialize: (bytes: Buffer) => decode(response(), bytes),
     },
   ]),
 ) as unknown as AdminMethods;

@@ -11,9 +11,7 @@ import type { FollowedMigration } from '../admin/follow-cutover.ts';
 import type { MigrationForwarder } from '../admin/forwarding.ts';
 import { adminMethods } from '../admin/methods.ts';
 import { migrateRequestToWire } from '../admin/migration-wire.ts';
-
-export const WEB_UI_ACTIONS = ['move', 'cancel', 'evacuate'] as const;
-export type WebUiAction = (typeof WEB_UI_ACTIONS)[number];
+import type { WebUiAction } from './permissions.ts';
 
 export type Action =
   | { readonly type: 'move'; readonly vm: string; readonly to: string }

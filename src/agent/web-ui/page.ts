@@ -7,7 +7,7 @@ import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api/node.ts';
 import { MigrationForwarder } from '../admin/forwarding.ts';
 import { SESSION_TTL_MS, WebUiAccess } from './access.ts';
-import { parseAction, performAction, REQUIRED_PERMISSIONS, type WebUiAction } from './actions.ts';
+import { parseAction, performAction, REQUIRED_PERMISSIONS } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
 import { readStaticFiles } from './files.ts';
 import { TrafficHistory } from './history.ts';
@@ -15,6 +15,7 @@ import { isAllowedHostHeader } from './host-check.ts';
 import { answerError, answerFile, answerJson, answerRefusal, cookieOf, readBody } from './http.ts';
 import { FEED_CLIENTS_MAX, LiveFeed } from './live-feed.ts';
 import { OtherHosts } from './other-hosts.ts';
+import type { WebUiAction } from './permissions.ts';
 import { VIEWS, type View, WebUiViewBuilder } from './views.ts';
 
 const SECURITY_HEADERS = {

@@ -8,9 +8,9 @@ import { formatAddress } from '../../util/input/address.ts';
 import { healthOf } from '../health.ts';
 import { clusterVms } from '../inventory.ts';
 import { isUnreachable } from '../vm-problems.ts';
-import type { WebUiAction } from './actions.ts';
 import { MigrationSummarizer, type MigrationSummary } from './migration-summarizer.ts';
 import type { OtherHosts } from './other-hosts.ts';
+import type { WebUiAction } from './permissions.ts';
 
 export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];

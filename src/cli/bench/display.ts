@@ -1,5 +1,6 @@
 /** Shows the progress of a report on stderr: log lines, plus a progress bar on a terminal. */
-import { Presets, SingleBar } from 'cli-progress';
+import type { SingleBar } from 'cli-progress';
+import { createProgressBar } from '../progress-bar.ts';
 
 export interface BenchDisplay {
   readonly printLine: (text: string) => void;
@@ -32,8 +33,7 @@ export function createBenchDisplay(): BenchDisplay {
 
 function startProgressBar(): SingleBar {
   const format = '{bar} {percentage}% | {what}';
-  const options = { format, stream: process.stderr, hideCursor: true, barsize: 24 };
-  const bar = new SingleBar({ ...options, clearOnComplete: true }, Presets.shades_classic);
+  const bar = createProgressBar({ format, clearOnComplete: true });
   bar.start(100, 0, { what: '' });
   return bar;
 }

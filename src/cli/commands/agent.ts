@@ -4,6 +4,7 @@
  */
 import type { Command } from 'commander';
 import { CONFIG_DEFAULT_HELP, requireConfigFile } from '../../agent/config-file.ts';
+import { loadAgentDependencies } from '../agent-dependencies.ts';
 import type { AgentOptions } from '../foreground-agent.ts';
 import { type Library, loadLibrary } from '../library.ts';
 import { addCommand } from '../output.ts';
@@ -21,10 +22,14 @@ export function addAgentCommand(
     .option('--config <file>', `YAML configuration (${CONFIG_DEFAULT_HELP})`)
     .action(async (options: Partial<AgentOptions>) => {
       const config = requireConfigFile(options.config);
-      await import('../agent-dependencies.ts');
+      await loadAgentDependencies();
       const { importPrecompiled } = await import('../precompiled-import.ts');
       const [{ runInForeground }] = await importPrecompiled(() =>
-        Promise.all([import('../foreground-agent.ts'), loadLibrary()]),
+        Promise.all([
+          import('../foreground-agent.ts'),
+          import('../../actors/assembly/real-dependencies.ts'),
+          loadLibrary(),
+        ]),
       );
       (await import('../agent-heap.ts')).prepareAgentHeap();
       await runInForeground({ ...options, config }, load);

@@ -3,9 +3,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
-import { withAuthorityLock } from '../../identity/authority-lock.ts';
 import { CRL_VALIDITY_DAYS, CRL_VALIDITY_DAYS_MAX } from '../../identity/crl-validity.ts';
-import { loadAuthority, saveAuthority, saveNodeIdentity } from '../../identity/files.ts';
 import { checkNodeId } from '../../identity/node-id.ts';
 import type { CrlSigningReceipt } from '../../identity/revocation-signing.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -39,6 +37,7 @@ export function addKeysCommands(program: Command): void {
     .action(async (options: KeysOptions) => {
       const { createAuthority } = await import('../../identity/authority.ts');
       const { signNextCrl } = await import('../../identity/revocation-signing.ts');
+      const { saveAuthority } = await import('../../identity/files.ts');
       saveAuthority(options.dir, await createAuthority());
       const { crlFile } = await signNextCrl(options.dir, []);
       const certificate = join(options.dir, 'ca.pem');
@@ -60,6 +59,7 @@ export function addKeysCommands(program: Command): void {
     .action(async (node: string, options: KeysOptions) => {
       const { issueNodeIdentity } = await import('../../identity/authority.ts');
       const { recordIssuedCertificate } = await import('../../identity/revocation-signing.ts');
+      const { loadAuthority, saveNodeIdentity } = await import('../../identity/files.ts');
       const identity = await issueNodeIdentity(loadAuthority(options.dir), node);
       recordIssuedCertificate(options.dir, identity.certificatePem);
       const files = saveNodeIdentity(options.out ?? join(options.dir, node), identity);
@@ -80,11 +80,8 @@ function addRevocationCommands(keys: Command): void {
     .option('--serial <number>', 'revoke only this serial number, as openssl prints it')
     .option('--days <days>', daysHelp, `${CRL_VALIDITY_DAYS}`)
     .action(async (node: string, options: RevokeOptions) => {
-      const { signNextCrl } = await import('../../identity/revocation-signing.ts');
       checkNodeId(node);
-      const crlReceipt = await withAuthorityLock(options.dir, async () =>
-        signNextCrl(options.dir, await serialsToRevoke(node, options), parseCrlDays(options)),
-      );
+      const crlReceipt = await signCrl(options, () => serialsToRevoke(node, options));
       const what =
         crlReceipt.added.length === 0
           ? `the certificates of ${node} were already revoked`
@@ -100,12 +97,20 @@ function addRevocationCommands(keys: Command): void {
     .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
     .option('--days <days>', daysHelp, `${CRL_VALIDITY_DAYS}`)
     .action(async (options: RevokeOptions) => {
-      const { signNextCrl } = await import('../../identity/revocation-signing.ts');
-      const crlReceipt = await withAuthorityLock(options.dir, () =>
-        signNextCrl(options.dir, [], parseCrlDays(options)),
-      );
+      const crlReceipt = await signCrl(options, async () => []);
       printResult(options, crlReceipt, describeCrlReceipt(crlReceipt));
     });
+}
+
+async function signCrl(
+  options: RevokeOptions,
+  listSerials: () => Promise<readonly string[]>,
+): Promise<CrlSigningReceipt> {
+  const { withAuthorityLock } = await import('../../identity/authority-lock.ts');
+  const { signNextCrl } = await import('../../identity/revocation-signing.ts');
+  return withAuthorityLock(options.dir, async () =>
+    signNextCrl(options.dir, await listSerials(), parseCrlDays(options)),
+  );
 }
 
 async function serialsToRevoke(

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { WEB_UI_ACTIONS } from '../../agent/web-ui/actions.ts';
+import { WEB_UI_ACTIONS } from '../../agent/web-ui/permissions.ts';
 import { startDemoCluster } from '../../lab/cluster.ts';
 import { withCleanUp } from '../../lab/interruption.ts';
 import { RoundRobinMigrator } from '../../lab/round-robin-migrator.ts';

@@ -5,7 +5,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { SingleBar } from 'cli-progress';
+import type { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
 import { type Bug, findBug, MISTAKE, readBugs } from '../../../../sim/museum/bug.ts';
 import type { BugReport } from '../../../../sim/museum/museum.ts';
@@ -13,6 +13,7 @@ import type { Replay } from '../../../../sim/replay.ts';
 import { currentGitCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { addCommand, type JsonOption, printResult } from '../../output.ts';
+import { createProgressBar } from '../../progress-bar.ts';
 import { parseCount, selectShard } from '../../sim/seeds.ts';
 import { loadSimTools } from '../../sim/tools.ts';
 
@@ -114,7 +115,7 @@ function selectBugs({ only, mistakes, skipTestOnly }: MuseumOptions): readonly B
 function startProgressBar(count: number, { json }: JsonOption): SingleBar | null {
   if (!process.stderr.isTTY || json === true) return null;
   const format = '{bar} {value}/{total} bugs | {id}: {seeds} seeds';
-  const bar = new SingleBar({ format, stream: process.stderr, hideCursor: true, barsize: 24 });
+  const bar = createProgressBar({ format });
   bar.start(count, 0, { id: '', seeds: 0 });
   return bar;
 }

@@ -3,9 +3,9 @@
  * which is duplicated.
  */
 import { availableParallelism } from 'node:os';
-import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
 import { addCommand, type JsonOption, printResult } from '../../output.ts';
+import { createProgressBar } from '../../progress-bar.ts';
 import { parseCount, selectShard } from '../../sim/seeds.ts';
 import { loadSimTools } from '../../sim/tools.ts';
 
@@ -23,7 +23,7 @@ export function addTwinsCommand(sim: Command): void {
       const { runTwins, TWINS_PARTS } = await loadSimTools();
       const all = Array.from({ length: TWINS_PARTS }, (_, part) => part);
       const parts = selectShard(options.shard, all);
-      const bar = process.stderr.isTTY && options.json !== true ? new SingleBar({}) : null;
+      const bar = process.stderr.isTTY && options.json !== true ? createProgressBar() : null;
       bar?.start((parts.length / TWINS_PARTS) * 100, 0);
       const summary = await runTwins({
         parts,

@@ -6,7 +6,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { basename, join } from 'node:path';
-import { SingleBar } from 'cli-progress';
+import type { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
 import type { SeedReport } from '../../../../sim/campaign/seed-run.ts';
 import type { Replay } from '../../../../sim/replay.ts';
@@ -18,6 +18,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { readText, writeText } from '../../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
+import { createProgressBar } from '../../progress-bar.ts';
 import { describeCoverage } from '../../sim/coverage.ts';
 import { openReplay } from '../../sim/replay-file.ts';
 import { parseCount, parseSeeds, selectShard } from '../../sim/seeds.ts';
@@ -249,7 +250,7 @@ function parseSimulateOptions({ chaosMs, operations }: RunOptions): Omit<Simulat
 function startProgressBar(seedCount: number, { json }: JsonOption): SingleBar | null {
   if (!process.stderr.isTTY || json === true || seedCount === 1) return null;
   const format = '{bar} {percentage}% | {value}/{total} seeds | {eta_formatted} to go';
-  const bar = new SingleBar({ format, stream: process.stderr, hideCursor: true, barsize: 24 });
+  const bar = createProgressBar({ format });
   bar.start(seedCount, 0);
   return bar;
 }

@@ -1,0 +1,47 @@
+// Writes V8's code cache for dist/bundle, for the Node that runs this script. V8 compiles a function
+// at its first call, so the cache has what these commands run, and is no larger than they need.
+import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { Server } from '@grpc/grpc-js';
+import { AdminServerCredentials } from '../dist/src/agent/admin/tls.js';
+import { CODE_CACHE, loadBundle, loadedFiles } from '../dist/src/cli/bundle-loader.js';
+import { createAuthority, issueNodeIdentity } from '../dist/src/identity/authority.js';
+import { saveNodeIdentity } from '../dist/src/identity/files.js';
+
+const COMMANDS = [['--help'], ['status'], ['vm', 'list'], ['completion', 'bash', 'migrate', '']];
+
+/** Returns the configuration of a stand-in for an agent, which refuses every call as unknown. */
+async function startEmptyServer(directory) {
+  const identity = await issueNodeIdentity(await createAuthority(), 'a');
+  const server = new Server();
+  const credentials = new AdminServerCredentials({ identity, onChange() {} });
+  const port = await promisify(server.bindAsync.bind(server))('127.0.0.1:0', credentials);
+  const { certFile, keyFile, caFile } = saveNodeIdentity(directory, identity);
+  return `id: a
+listen: 127.0.0.1:0
+dataDir: data
+admin:
+  listen: 127.0.0.1:${port}
+identity: ${JSON.stringify({ certFile, keyFile, caFile })}
+`;
+}
+
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-code-cache-'));
+process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
+const config = join(directory, 'agent.yaml');
+writeFileSync(config, await startEmptyServer(directory));
+// Other variables could point the commands at a real agent.
+process.env = { DWCP_CONFIG: config };
+rmSync(dirname(CODE_CACHE), { recursive: true, force: true });
+for (const args of COMMANDS) await loadBundle().main(args);
+
+mkdirSync(CODE_CACHE, { recursive: true });
+const unfinished = join(CODE_CACHE, 'unfinished');
+for (const [name, { script }] of loadedFiles) {
+  // V8 does not check the contents, so no command may find half a file.
+  writeFileSync(unfinished, script.createCachedData());
+  renameSync(unfinished, join(CODE_CACHE, name));
+}
+process.exit(0);
