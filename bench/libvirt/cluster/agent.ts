@@ -23,21 +23,30 @@ export async function connectAgent(host: LabHost): Promise<AgentConnection> {
     privateKeyPem: await host.run('cat', files.keyFile),
     authorityPem: await host.run('cat', files.caFile),
   };
-  const server = createServer({ noDelay: true }, (socket) => {
-    if (!host.isOn) return void socket.destroy();
-    const { stdin, stdout } = host.spawn('socat', '-t0', 'STDIO', `TCP:${admin.listen},nodelay`);
-    pipeline(stdout, socket, stdin, () => socket.destroy());
-  });
-  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
-  const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
+  const tunnel = await openTunnel(host, admin.listen);
+  const address = { host: '127.0.0.1', port: tunnel.port };
   const client = new AdminClient({ address, identity, expectedNode: id });
   return {
     client,
     close() {
       client.close();
-      server.close();
+      tunnel.close();
     },
   };
+}
+
+/** Forwards a port of this machine's loopback to `address` on the host, as `ssh -L` does. */
+export async function openTunnel(
+  host: LabHost,
+  address: string,
+): Promise<{ readonly port: number; close(): void }> {
+  const server = createServer({ noDelay: true }, (socket) => {
+    if (!host.isOn) return void socket.destroy();
+    const { stdin, stdout } = host.spawn('socat', '-t0', 'STDIO', `TCP:${address},nodelay`);
+    pipeline(stdout, socket, stdin, () => socket.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  return { port: (server.address() as AddressInfo).port, close: () => void server.close() };
 }
 
 /** Merges the settings into the agent's configuration, and restarts it. */
