@@ -10,6 +10,7 @@ import { guardBindings, guardOpenObjects } from './tripwires/handles.ts';
 import { guardModules } from './tripwires/modules.ts';
 import { guardRandomBytes } from './tripwires/random-pools.ts';
 import { guardSqlite } from './tripwires/sqlite.ts';
+import { compileWebAssemblyAtOnce, guardZlib } from './tripwires/threads.ts';
 
 export { currentCallSite } from './tripwires/callers.ts';
 export {
@@ -37,6 +38,8 @@ export function installTripwires(): void {
     guardGlobals();
     guardRandomBytes();
     guardSqlite();
+    guardZlib();
+    compileWebAssemblyAtOnce();
     guardModules();
   } finally {
     process.emitWarning = emitWarning;

@@ -133,7 +133,9 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     });
     options.onRun?.(this);
     // Last, because it changes global state that only its disposal restores.
-    this.loop = new SimEventLoop(world, (error, { name }) => this.#endsWithProcess(error, name));
+    this.loop = new SimEventLoop(agents.tcp, (error, { name }) =>
+      this.#endsWithProcess(error, name),
+    );
   }
 
   /** Null while the host is down or starting, and after its node was stopped. */

@@ -6,6 +6,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { SimFiles } from '../files/files.ts';
+import { simulateNodeNetwork } from '../sockets/node-network.ts';
+import type { SimTcp } from '../transport/tcp.ts';
+import type { Substitutes } from '../tripwires/check.ts';
 import {
   type AnyFunction,
   areTripwiresActive,
@@ -17,6 +20,7 @@ import {
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost, World } from '../world/world.ts';
 import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
+import { machineSubstitutes } from './machine.ts';
 import { OutsidePromises } from './outside-promises.ts';
 import { hostProcess, observerProcess, type SimProcess } from './process.ts';
 import { SeededBytes } from './random-bytes.ts';
@@ -27,7 +31,13 @@ import {
   takeRejections,
   watchRealIo,
 } from './real-world.ts';
-import { clockSubstitutes, randomSubstitutes, timerSubstitutes } from './substitutes.ts';
+import {
+  clockSubstitutes,
+  collectorSubstitutes,
+  randomSubstitutes,
+  timerSubstitutes,
+  zlibSubstitutes,
+} from './substitutes.ts';
 import { SimTimers } from './timers.ts';
 
 /**
@@ -48,16 +58,23 @@ export class SimEventLoop implements Disposable {
   readonly #undo: readonly (() => void)[];
 
   /** An error that nothing caught fails the run, unless `isExpected` returns true for it. */
-  constructor(world: World, isExpected: (error: unknown, process: SimProcess) => boolean) {
+  constructor(tcp: SimTcp, isExpected: (error: unknown, process: SimProcess) => boolean) {
+    const { world } = tcp;
     this.#world = world;
     this.#isExpected = isExpected;
     this.#jobs = new JobQueue(() => this.#violate('endless-loop', ENDLESS_JOBS));
     this.observer = observerProcess(world);
     const current = (): SimProcess => this.#current();
-    this.timers = new SimTimers(current, (callback) => this.#call(callback));
+    const call = (callback: () => void): void => this.#call(callback);
+    this.timers = new SimTimers(current, call);
     this.files = new SimFiles({ current, failRun: (error) => this.fail('tripwire', error) });
     const bytes = new SeededBytes(current, this.timers, simulatedCaller);
-    const substitutes: Readonly<Record<string, AnyFunction>> = {
+    const network = simulateNodeNetwork({ tcp, timers: this.timers, current, call });
+    const substitutes: Substitutes = {
+      ...network.substitutes,
+      ...machineSubstitutes(current),
+      ...collectorSubstitutes(),
+      ...zlibSubstitutes(this.timers),
       ...clockSubstitutes(current),
       ...randomSubstitutes(current),
       ...bytes.substitutes(),
@@ -86,6 +103,7 @@ export class SimEventLoop implements Disposable {
         (kind) => this.#startedRealIo(kind),
       ),
       () => bytes.end(),
+      network.end,
     ];
     world.perform = (event) => this.#perform(event);
   }

@@ -14,7 +14,7 @@ const NATIVE: ReadonlySet<string> = new Set([
  * Work in memory creates these too, as does a signal listener. The forms that use a thread or a file
  * have tripwires.
  */
-const HARMLESS = /^(?:ZLIB|BLOBREADER|SIGNALWRAP|\w+REQUEST)$/;
+const HARMLESS = /^(?:ZLIB|BLOBREADER|HTTPINCOMINGMESSAGE|SIGNALWRAP|\w+REQUEST)$/;
 
 /**
  * Reports real timers and I/O that no tripwire saw, such as a dynamic `import` or a `setTimeout`

@@ -1,9 +1,9 @@
-/** The simulated versions of Node's clocks, timers and random numbers, by their tripwires' names. */
-import type { AnyFunction } from '../tripwires.ts';
+/** The simulated versions of Node's clocks, timers, random numbers and threads, by their tripwires' names. */
+import type { Substitutes } from '../tripwires/check.ts';
+import { type ZlibHandle, zlibCallbacks } from '../tripwires/threads.ts';
+import { withoutTripwires } from '../tripwires.ts';
 import type { SimProcess } from './process.ts';
 import { after, IMMEDIATE, type SimTimers, type WaitOptions } from './timers.ts';
-
-type Substitutes = Readonly<Record<string, AnyFunction>>;
 
 const RANDOM_STEPS = 2 ** 52;
 
@@ -72,5 +72,28 @@ export function timerSubstitutes(timers: SimTimers): Substitutes {
       timers.wait(after(ms), undefined, options),
     'scheduler.yield': () => timers.wait(IMMEDIATE, undefined),
     'AbortSignal.timeout': (ms: number) => timers.timeoutSignal(ms),
+  };
+}
+
+/** Compresses at once, and reports a moment later, as the thread pool would. */
+export function zlibSubstitutes(timers: SimTimers): Substitutes {
+  return {
+    'node:zlib.write'(this: ZlibHandle, ...args: unknown[]) {
+      this.writeSync(...args);
+      timers.set(IMMEDIATE, () => zlibCallbacks.get(this)?.call(this));
+    },
+  };
+}
+
+/** Nothing is ever collected in a simulation, because no seed could repeat when. */
+export function collectorSubstitutes(): Substitutes {
+  const targets = new WeakMap<object, object>();
+  return {
+    WeakRef: (target: object) => {
+      const reference = withoutTripwires(() => new WeakRef(target));
+      targets.set(reference, target);
+      return reference;
+    },
+    FinalizationRegistry: () => withoutTripwires(() => new FinalizationRegistry(() => {})),
   };
 }

@@ -115,7 +115,7 @@ export class SimNetwork {
     message: unknown,
     arrive: (() => void) | null,
   ): void {
-    const link = this.#link(from.index, to.index);
+    const link = this.#link(from, to);
     const { plan } = this;
     const { stream } = link;
     if (this.#isBlocked(link) || stream.chance(plan.lossPermyriad) || this.#lostByFault(link)) {
@@ -163,7 +163,7 @@ export class SimNetwork {
   }
 
   clog(from: number, to: number, by: 1 | -1): void {
-    const link = this.#link(from, to);
+    const link = this.#linkAt(from, to);
     link.clogged += by;
     this.#degradedLinks.add(link);
     if (link.clogged > 0) return;
@@ -171,13 +171,13 @@ export class SimNetwork {
   }
 
   addLoss(from: number, to: number, permyriad: number): void {
-    const link = this.#link(from, to);
+    const link = this.#linkAt(from, to);
     link.losses.push(permyriad);
     this.#degradedLinks.add(link);
   }
 
   removeLoss(from: number, to: number, permyriad: number): void {
-    const { losses } = this.#link(from, to);
+    const { losses } = this.#linkAt(from, to);
     losses.splice(losses.indexOf(permyriad), 1);
   }
 
@@ -185,7 +185,7 @@ export class SimNetwork {
 
   /** Returns the arrival time of a segment sent now, or null if it is lost. */
   carry(from: ModelledHost, to: ModelledHost, bytes: number): number | null {
-    const link = this.#link(from.index, to.index);
+    const link = this.#link(from, to);
     const { stream } = link;
     const { latencyMinUs, latencyMaxUs, lossPermyriad, reorderPermyriad, reorderMaxUs } = this.plan;
     if (this.#isBlocked(link) || stream.chance(lossPermyriad) || this.#lostByFault(link)) {
@@ -201,12 +201,12 @@ export class SimNetwork {
   }
 
   isCut(from: ModelledHost, to: ModelledHost): boolean {
-    return this.#isBlocked(this.#link(from.index, to.index));
+    return this.#isBlocked(this.#link(from, to));
   }
 
   /** If the link is clogged, returns true and calls `go` once it is free. */
   waitsForClog(from: ModelledHost, to: ModelledHost, go: () => void): boolean {
-    const link = this.#link(from.index, to.index);
+    const link = this.#link(from, to);
     if (link.clogged === 0) return false;
     link.held.push(go);
     return true;
@@ -214,16 +214,16 @@ export class SimNetwork {
 
   /** Whether the segment that arrives now was damaged on its way, unnoticed by TCP's checksum. */
   damages(from: ModelledHost, to: ModelledHost): boolean {
-    const { damages, stream } = this.#link(from.index, to.index);
+    const { damages, stream } = this.#link(from, to);
     return damages.length > 0 && stream.chance(Math.max(...damages));
   }
 
   addDamage(from: number, to: number, permyriad: number): () => void {
-    return addRemovable(this.#link(from, to).damages, permyriad);
+    return addRemovable(this.#linkAt(from, to).damages, permyriad);
   }
 
   slowDown(from: number, to: number, bytesPerSec: number): () => void {
-    return addRemovable(this.#link(from, to).rates, bytesPerSec);
+    return addRemovable(this.#linkAt(from, to).rates, bytesPerSec);
   }
 
   #lostByFault(link: Link): boolean {
@@ -276,13 +276,15 @@ export class SimNetwork {
     return true;
   }
 
-  #link(fromIndex: number, toIndex: number): Link {
-    const { nodes } = this.#world;
-    const key = (fromIndex % nodes.length) * nodes.length + (toIndex % nodes.length);
+  #linkAt(from: number, to: number): Link {
+    return this.#link(this.#world.nodeAt(from), this.#world.nodeAt(to));
+  }
+
+  #link(from: ModelledHost, to: ModelledHost): Link {
+    // The test's own machine comes after the world's nodes.
+    const key = from.index * (this.#world.nodes.length + 1) + to.index;
     let link = this.#links.get(key);
     if (link === undefined) {
-      const from = this.#world.nodeAt(fromIndex);
-      const to = this.#world.nodeAt(toIndex);
       const name = `${from.name}>${to.name}`;
       const stream = this.#world.random(`net/${name}`);
       const counts = { clogged: 0, lastArrivalUs: 0, busyUntilUs: 0 };

@@ -1,5 +1,5 @@
 /** The listeners and connections of a simulated world. */
-import type { SimHost, World } from '../world/world.ts';
+import { SimHost, type World } from '../world/world.ts';
 import { SEGMENT_OVERHEAD_BYTES, TcpEnd } from './tcp-end.ts';
 
 export interface TcpAddress {
@@ -16,12 +16,19 @@ export class SimTcp {
   readonly world: World;
   readonly ends: Set<TcpEnd> = new Set();
   readonly #listeners = new Map<string, { readonly host: SimHost; readonly accept: Accept }>();
+  #testHost: SimHost | null = null;
   #ports = 40_000;
   #names = 0;
 
   constructor(world: World) {
     this.world = world;
     for (const host of world.hosts) host.whenCrashed(() => this.#crashed(host));
+  }
+
+  /** Adds the test's own machine. It never crashes, but a host that is cut off is cut off from it too. */
+  addTestHost(name: string): SimHost {
+    this.#testHost = new SimHost(this.world, this.world.nodes.length, name);
+    return this.#testHost;
   }
 
   /** The port that was bound, or null when it is taken. Port 0 picks a free one. */
@@ -43,7 +50,8 @@ export class SimTcp {
   dial(host: SimHost, address: TcpAddress, connected: (end: TcpEnd | null) => void): () => void {
     const { world } = this;
     const { network } = world;
-    const target = world.hostNamed(address.host.replace(/\..*/, ''));
+    const name = address.host.replace(/\..*/, '');
+    const target = name === this.#testHost?.name ? this.#testHost : world.hostNamed(name);
     const key = `${address.host}:${address.port}`;
     let isOver = false;
     const finish = (end: TcpEnd | null): void => {

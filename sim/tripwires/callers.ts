@@ -37,10 +37,6 @@ export function isCalledBy(file: RegExp): boolean {
   return file.test(frames(false).find((line) => !OWN_FRAME.test(line)) ?? '');
 }
 
-export function isCalledByNode(): boolean {
-  return isCalledBy(NODE_FRAME);
-}
-
 /**
  * Whether the nearest loader called `node:fs`, and not a module's own code. The frames further in do
  * not matter: one function of `node:fs` calls another, which a library may have wrapped.

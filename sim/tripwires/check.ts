@@ -1,8 +1,10 @@
 /** Decides whether a guarded call gets the real function, a simulated one, or an error. */
 import { AssertionError, assert } from '../../src/util/assert.ts';
-import { currentCallSite, isCalledByLoader, isCalledByNode, isFormattingStack } from './callers.ts';
+import { currentCallSite, isCalledByLoader, isFormattingStack } from './callers.ts';
 
 export type AnyFunction = (...args: never[]) => unknown;
+/** Simulated functions, by the names of their tripwires. */
+export type Substitutes = Readonly<Record<string, AnyFunction>>;
 
 /** What a scenario should do instead, by the kind of function. */
 export const TIME_ADVICE = 'time comes from the Clock port';
@@ -23,8 +25,6 @@ const MACHINE_ACCESS_ADVICE: ReadonlySet<string> = new Set([
   NETWORK_ADVICE,
   PROCESS_ADVICE,
 ]);
-/** Node's own JavaScript, such as that of `Response`, uses these. */
-const USED_BY_NODE = /^(?:WebAssembly\.|WeakRef$|FinalizationRegistry$)/;
 const READS_FILE = /^node:fs\b.*\.(?:open|read|close|[fl]?stat|realpath|exists|access|internal)/;
 const WRITES_TO_DESCRIPTOR = /^node:fs(?:\.| binding\.)write/;
 
@@ -128,7 +128,7 @@ export function check(
   if (!mayTrip()) return undefined;
   if (stepping === 0 || interceptor?.isSimulated() === false) {
     if (!usesMachine(what, instead, args)) return undefined;
-    return trip(what, stepping === 0 ? LEFTOVER_ADVICE : WOKEN_ADVICE);
+    return refuse(what, stepping === 0 ? LEFTOVER_ADVICE : WOKEN_ADVICE);
   }
   if (isFormattingStack()) return undefined;
   // Modules are on the real disk. The loader's promises could not settle during a run.
@@ -137,11 +137,11 @@ export function check(
   const substitute = isLoading ? undefined : interceptor?.substitute(what, args);
   if (substitute !== undefined || instead === null) return substitute;
   if (isOutput(what, args)) return undefined;
-  if (interceptor !== null && USED_BY_NODE.test(what) && isCalledByNode()) return undefined;
-  return trip(what, interceptor === null ? instead : AGENT_ADVICE);
+  return refuse(what, interceptor === null ? instead : AGENT_ADVICE);
 }
 
-function trip(what: string, advice: string): never {
+/** Fails the run because of the call `what`, even if the caller catches the error. */
+export function refuse(what: string, advice: string): never {
   const error = new TripwireError(what.replace(/\.bigint$/, ''), advice);
   interceptor?.tripped(error);
   throw error;

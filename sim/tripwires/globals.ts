@@ -20,11 +20,7 @@ export function guardGlobals(): void {
   const subtle = Object.getPrototypeOf(webcrypto.subtle) as object;
   guard(subtle, 'crypto.subtle', functionsOf(subtle), ORDERING_ADVICE);
   guard(Atomics, 'Atomics', ['waitAsync'], ORDERING_ADVICE);
-  // The object is missing under `node --jitless`.
-  const webAssembly = Reflect.get(globalThis, 'WebAssembly') ?? {};
-  guard(webAssembly, 'WebAssembly', ['compile', 'instantiate'], ORDERING_ADVICE);
-  const connecting = ['fetch', 'WebSocket', 'EventSource', 'BroadcastChannel'];
-  guard(globalThis, 'globalThis', connecting, NETWORK_ADVICE);
+  guard(globalThis, 'globalThis', ['BroadcastChannel'], NETWORK_ADVICE);
   const collected = 'when the collector runs is not repeatable';
   guard(globalThis, 'globalThis', ['WeakRef', 'FinalizationRegistry'], collected);
 }

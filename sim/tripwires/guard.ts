@@ -97,9 +97,8 @@ function guardedFunction(
   for (const key of Reflect.ownKeys(original)) {
     const property = Object.getOwnPropertyDescriptor(original, key) as PropertyDescriptor;
     const { value } = property;
-    // `memoryUsage.rss` only reads, like `process.resourceUsage`.
-    if (typeof value === 'function' && key !== 'rss') {
-      if (value === original) property.value = guarded;
+    if (typeof value === 'function') {
+      if (value === original || key === Symbol.toPrimitive) property.value = guarded;
       else if (key === promisify.custom) property.value = guardedPromisified(value, what, instead);
       else property.value = guardedFunction(value, `${what}.${String(key)}`, instead, applies);
     }

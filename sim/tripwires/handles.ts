@@ -16,6 +16,12 @@ interface Handle {
   readonly fd?: number;
 }
 
+/** Takes the place of the native handle of a simulated socket or server. */
+export class SimulatedHandle {
+  ref(): void {}
+  unref(): void {}
+}
+
 /** Node's native functions, by the names of their bindings. */
 const BINDINGS: Readonly<Record<string, string>> = {
   fs: DISK_ADVICE,
@@ -66,11 +72,11 @@ export function guardBindings(): void {
  * for after the run, or pass it on in native code.
  */
 export function guardOpenObjects(): void {
-  const isReal = byReceiver(({ _handle, connecting }: { _handle?: Handle; connecting: boolean }) =>
-    _handle ? !isOutput(_handle) : connecting,
+  const isReal = byReceiver(({ _handle, connecting }: { _handle?: object; connecting: boolean }) =>
+    _handle ? !(_handle instanceof SimulatedHandle || isOutput(_handle as Handle)) : connecting,
   );
   const socket = net.Socket.prototype;
-  guard(socket, 'net.Socket', ['connect'], NETWORK_ADVICE);
+  guard(socket, 'net.Socket', ['connect', 'setTimeout'], NETWORK_ADVICE);
   guard(
     socket,
     'net.Socket',
@@ -79,15 +85,15 @@ export function guardOpenObjects(): void {
     isReal,
   );
   guard(net.Server.prototype, 'net.Server', ['listen'], NETWORK_ADVICE);
-  const isListening = byReceiver((server: net.Server) => server.listening);
-  guard(net.Server.prototype, 'net.Server', ['close'], NETWORK_ADVICE, isListening);
+  guard(net.Server.prototype, 'net.Server', ['close'], NETWORK_ADVICE, isReal);
   guard(
     dgram.Socket.prototype,
     'dgram.Socket',
     ['bind', 'connect', 'send', 'close'],
     NETWORK_ADVICE,
   );
-  guard(http.Agent.prototype, 'http.Agent', ['addRequest'], NETWORK_ADVICE);
+  guard(http.Agent.prototype, 'http.Agent', ['getName'], NETWORK_ADVICE);
+  guard(http.ServerResponse.prototype, 'http.ServerResponse', ['_storeHeader'], null);
   guardHttp2();
   guard(ChildProcess.prototype, 'ChildProcess', ['spawn', 'kill'], PROCESS_ADVICE);
   guard(Worker.prototype, 'Worker', ['postMessage', 'terminate'], PROCESS_ADVICE);
@@ -114,7 +120,7 @@ function guardHttp2(): void {
 }
 
 /** Empty where Node withholds its bindings, as under its permission model. */
-function bindingOf(name: string): Record<string, unknown> {
+export function bindingOf(name: string): Record<string, unknown> {
   try {
     return Reflect.get(process, 'binding')(name);
   } catch {

@@ -20,7 +20,7 @@ import { builtIn, functionsOf, guard } from './guard.ts';
 const UNGUARDED_MODULES = anyOf(
   '_.* assert.* async_hooks buffer console constants diagnostics_channel domain events module',
   'path.* perf_hooks punycode querystring readline.* repl sea sqlite stream.* string_decoder sys',
-  'test.* timers.* url util.* vm',
+  'test.* timers.* url util.* vm zlib',
 );
 
 interface Rule {
@@ -50,27 +50,30 @@ const RULES: Readonly<Record<string, Rule>> = {
   'fs/promises': { instead: DISK_ADVICE },
   http: {
     instead: NETWORK_ADVICE,
-    harmless: anyOf('validateHeader(Name|Value) (Close|Message)Event'),
+    // These reach the network only through the guarded methods of sockets and servers.
+    harmless: anyOf(
+      '[A-Z].* _connectionListener createServer get request validateHeader(Name|Value)',
+    ),
   },
   http2: {
     instead: NETWORK_ADVICE,
-    harmless: anyOf('get.*Settings Http2Server(Request|Response) create(Secure)?Server'),
+    harmless: anyOf('get.*Settings Http2Server(Request|Response)'),
   },
-  https: { instead: NETWORK_ADVICE },
+  https: { instead: NETWORK_ADVICE, harmless: anyOf('Agent Server createServer') },
   inspector: { instead: PROCESS_ADVICE, harmless: anyOf('url') },
   'inspector/promises': { instead: PROCESS_ADVICE, harmless: anyOf('url') },
-  net: { instead: NETWORK_ADVICE, harmless: anyOf('isIP(v4|v6)? BlockList SocketAddress') },
+  net: {
+    instead: NETWORK_ADVICE,
+    harmless: anyOf('[A-Z].* _normalizeArgs connect create(Connection|Server) get.* isIP(v4|v6)?'),
+  },
   os: {
     instead: PROCESS_ADVICE,
-    harmless: anyOf(
-      'arch availableParallelism cpus endianness getPriority homedir machine platform release',
-      'tmpdir totalmem type userInfo version',
-    ),
+    harmless: anyOf('arch endianness getPriority homedir machine platform tmpdir type userInfo'),
   },
   process: {
     instead: PROCESS_ADVICE,
     harmless: anyOf(
-      'cwd get(e?[ug]id|groups) (available|constrained)Memory resourceUsage threadCpuUsage',
+      'cwd get(e?[ug]id|groups) resourceUsage threadCpuUsage',
       'getActiveResourcesInfo _getActive(Handles|Requests) assert emitWarning _rawDebug ref unref',
       '(has|set)UncaughtExceptionCaptureCallback _fatalException _tickCallback setSourceMapsEnabled',
       // What these return has its own guards, unless it is a native addon.
@@ -79,7 +82,10 @@ const RULES: Readonly<Record<string, Rule>> = {
       '_?send',
     ),
   },
-  tls: { instead: NETWORK_ADVICE },
+  tls: {
+    instead: NETWORK_ADVICE,
+    harmless: anyOf('Server createServer createSecureContext SecureContext'),
+  },
   trace_events: { instead: DISK_ADVICE, harmless: anyOf('getEnabledCategories') },
   tty: { instead: PROCESS_ADVICE, harmless: anyOf('isatty') },
   v8: {
@@ -97,8 +103,6 @@ const RULES: Readonly<Record<string, Rule>> = {
       'moveMessagePortToContext',
     ),
   },
-  // The others work on the thread pool.
-  zlib: { instead: ORDERING_ADVICE, harmless: anyOf('.*Sync [A-Z].* crc32') },
 };
 
 /** These use the thread pool only when they are given a callback. */

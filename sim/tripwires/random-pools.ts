@@ -12,12 +12,16 @@ export const POOL_BYTES_MIN = 128;
 /** These files compare their position with the pool's `length` before each use. */
 const KNOWN_LIBRARY = /\/node_modules\/(?:nanoid\/index\.c?js|uuid\/[\w/-]+\/rng\.js)\b/;
 
+/** These mask WebSocket frames, which no program can see. Their pools cannot be emptied, so they stay real. */
+const MASKING_LIBRARY = /\/node_modules\/(?:ws|undici)\/lib\/|node:internal\/deps\/undici\//;
+
 const filledPools = new Set<object>();
 const emptiedPools = new WeakSet<object>();
 
 export function guardRandomBytes(): void {
   const recordPool: Applies = ([buffer]) => {
     if (!(buffer instanceof Uint8Array) || buffer.byteLength < POOL_BYTES_MIN) return true;
+    if (isCalledBy(MASKING_LIBRARY)) return false;
     if (emptiedPools.delete(buffer)) Reflect.deleteProperty(buffer, 'length');
     if (!filledPools.has(buffer) && isCalledBy(KNOWN_LIBRARY)) filledPools.add(buffer);
     return true;

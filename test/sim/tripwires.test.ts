@@ -22,7 +22,7 @@ const reaches: readonly [string, () => unknown][] = [
   ['node:timers/promises.setTimeout', user.armPromisedTimer],
   ['node:fs.readFileSync', user.readNamedImport],
   ['node:fs/promises.readFile', user.readPromised],
-  ['node:net.connect', user.connectNamedImport],
+  ['net.Socket.connect', user.connectNamedImport],
   ['node:crypto.randomBytes', user.drawBytes],
   ['crypto.randomUUID', user.drawUuid],
   ['crypto.getRandomValues', user.drawValues],

@@ -99,9 +99,8 @@ const CALLS: readonly (readonly [refused: string, call: () => unknown])[] = [
   ['process.chdir', () => process.chdir(directory)],
   ['process.umask', () => process.umask(process.umask())],
   ['node:os.setPriority', () => os.setPriority(pid, 19)],
-  ['node:net.Socket', () => new net.Socket().connect(port, host)],
-  ['node:http2.connect', () => http2.connect(url)],
-  ['node:dns/promises.lookup', () => dns.lookup(host)],
+  ['net.Socket.connect', () => new net.Socket().connect(path)],
+  ['node:dns/promises.lookup', () => dns.lookup('a.test')],
   // Objects from before the run.
   ['net.Socket.write', () => socket.write(REQUEST)],
   ['net.Socket.destroy', () => socket.destroy()],
@@ -122,9 +121,8 @@ const CALLS: readonly (readonly [refused: string, call: () => unknown])[] = [
   ['node:fs binding.rename', () => early.fs.rename(kept, path, ignore)],
   ['node:fs binding.openFileHandle', () => early.files.writeFile(path, 'text')],
   ['FSEvent.start', () => early.fs.watch(directory)],
-  ['net.Socket.connect', () => early.net.connect(port, host)],
+  ['net.Socket.connect', () => early.net.connect(path)],
   ['net.Server.listen', () => early.net.createServer().listen(path)],
-  ['http.Agent.addRequest', () => early.http.get(url, { agent })],
   ['dgram.Socket.bind', () => early.dgram.createSocket('udp4').bind(0, host)],
   ['node:cares_wrap binding.getaddrinfo', () => early.dns.lookup('localhost', ignore)],
   ['process._kill', () => early.kill(pid)],
@@ -148,8 +146,30 @@ for (const [index, [refused, call]] of CALLS.entries()) {
   });
 }
 
-test('a fetch function saved before the simulator was loaded is blocked in a simulation', async () => {
-  assert.equal((await violationOf(() => early.fetch(url)))?.checker, 'tripwire');
+test("a simulated host's loopback is its own, also for functions and pools from before the run", async () => {
+  await runToEnd(async () => {
+    const refused = { code: 'ECONNREFUSED' };
+    await assert.rejects(once(early.net.connect(port, host), 'connect'), refused);
+    await assert.rejects(once(early.http.get(url, { agent }), 'response'), refused);
+    await assert.rejects(once(http2.connect(url), 'connect'), refused);
+    await assert.rejects(
+      early.fetch(url).catch(({ cause }) => Promise.reject(cause)),
+      refused,
+    );
+  });
+});
+
+test('no figure of the real machine reaches an agent', async () => {
+  await runToEnd(() => {
+    const figures = [
+      os.hostname(),
+      `${os.hostname}`,
+      os.cpus().length,
+      os.availableParallelism(),
+      os.loadavg(),
+    ];
+    assert.deepEqual(figures, ['host-0', 'host-0', 8, 8, [0, 0, 0]]);
+  });
 });
 
 test('in a simulation, a saved readFileSync cannot read real files, even from a mock or while a module loads', async (t) => {
@@ -165,7 +185,7 @@ test('in a simulation, a saved readFileSync cannot read real files, even from a 
 
 const WAITS: Readonly<Record<string, () => Promise<unknown>>> = {
   'a real timer': () => new Promise((resolve) => realSetTimeout(resolve, 1)),
-  'compression on a thread': () => early.gzip('text'),
+  'hashing on a thread': () => early.pbkdf2('text', 'salt', 1, 8, 'sha256'),
   'random bytes from a thread': () => early.randomBytes(1),
   'a promise from outside': () => outside,
   'a promise of its own that the test resolves': () =>
@@ -233,10 +253,10 @@ test('the blocked calls of the earlier tests had no real effect, and real I/O st
   assert.ok(socket.constructor === net.Socket && socket instanceof net.Socket);
 });
 
-test('in a simulation, require() and harmless queries such as os.cpus() and process.cwd() use the real system', async () => {
+test('in a simulation, require() and harmless queries such as os.tmpdir() and process.cwd() use the real system', async () => {
   const read = (): unknown[] => [
-    ...[os.cpus().length, os.tmpdir(), os.userInfo(), `${os.platform}`, net.isIP(host)],
-    ...[process.cwd(), process.umask(), process.getuid?.(), process.memoryUsage.rss() > 0],
+    ...[os.tmpdir(), os.userInfo(), `${os.platform}`, net.isIP(host)],
+    ...[process.cwd(), process.umask(), process.getuid?.()],
     new net.BlockList().check(host),
   ];
   const expected = read();

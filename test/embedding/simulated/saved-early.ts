@@ -1,6 +1,6 @@
 /** Import this before the simulator, so that it saves these functions without their tripwires. */
 import childProcess from 'node:child_process';
-import crypto from 'node:crypto';
+import crypto, { pbkdf2 } from 'node:crypto';
 import dgram from 'node:dgram';
 import dns from 'node:dns';
 import fs from 'node:fs';
@@ -8,7 +8,6 @@ import http from 'node:http';
 import net from 'node:net';
 import { promisify } from 'node:util';
 import workerThreads from 'node:worker_threads';
-import zlib from 'node:zlib';
 
 export const realSetTimeout: typeof setTimeout = setTimeout;
 
@@ -24,6 +23,6 @@ export const early = {
   kill: process.kill as typeof process.kill,
   fetch: fetch as typeof fetch,
   execFile: promisify(childProcess.execFile) as (file: string, args: string[]) => Promise<unknown>,
-  gzip: promisify(zlib.gzip) as (text: string) => Promise<unknown>,
+  pbkdf2: promisify(pbkdf2) as (...args: unknown[]) => Promise<unknown>,
   randomBytes: promisify(crypto.randomBytes) as (size: number) => Promise<unknown>,
 };

@@ -58,8 +58,6 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     'tripwire',
     /generateKeyPairSync.*violations\.test.*give the agent a fake from setUp/,
   ],
-  ['fetches', () => fetch('data:,'), 'tripwire', /fetch/],
-  ['compresses on a thread', () => promisify(zlib.gzip)('text'), 'tripwire', /zlib\.gzip/],
   [
     'generates a prime on a thread',
     () => promisify(generatePrime)(16),
@@ -71,12 +69,6 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     () => sign(null, Buffer.of(1), privateKey, boom),
     'tripwire',
     /crypto\.sign/,
-  ],
-  [
-    'compiles WebAssembly on a thread',
-    () => Reflect.get(globalThis, 'WebAssembly').compile(Buffer.of()),
-    'tripwire',
-    /WebAssembly/,
   ],
   [
     'throws after the faults have ended',
@@ -130,7 +122,10 @@ test('deterministic APIs and a caught assertion do not fail the run', async () =
   const loaded = Promise.resolve('settings');
   await runToEnd(async () => {
     assert.equal(await loaded, 'settings');
-    assert.equal(String(zlib.gunzipSync(zlib.gzipSync('text'))), 'text');
+    assert.equal(String(zlib.gunzipSync(await promisify(zlib.gzip)('text'))), 'text');
+    const large = Buffer.alloc(100_000, 'text');
+    assert.deepEqual(await promisify(zlib.brotliDecompress)(zlib.brotliCompressSync(large)), large);
+    await assert.rejects(promisify(zlib.gunzip)('text'), { code: 'Z_DATA_ERROR' });
     assert.throws(
       () => assert.ok(false),
       (error: Error) => error.stack?.includes('violations.test'),
