@@ -5,6 +5,7 @@
  */
 import { dispatch, spawn, type spawnStateless, start, stop } from 'nact';
 import type { Clock } from '../../ports/clock.ts';
+import { withoutCallersContext } from '../../system/async-context.ts';
 import type { AnyCell, Waker } from './cell.ts';
 import { type ActorCrash, ActorRuntime } from './runtime.ts';
 import type { ActorHost, DeadLetter } from './system.ts';
@@ -77,7 +78,8 @@ class NactWaker implements Waker {
   wake(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    dispatch(this.#nactActor, 'ring' as never);
+    // One turn handles the messages of all senders.
+    withoutCallersContext(() => dispatch(this.#nactActor, 'ring' as never));
   }
 
   remove(): void {
