@@ -40,10 +40,11 @@ export class Http2Stream extends Duplex {
     super({ autoDestroy: false });
     this.session = session;
     this.id = id;
+    Object.defineProperty(this, 'closed', { get: () => this.#isClosed });
     this.once('end', () => this.#destroyIfClosed());
   }
 
-  override get closed(): boolean {
+  get #isClosed(): boolean {
     return this.#isReset || (this.#hasSentLast && this.#hasReceivedLast);
   }
 
@@ -65,13 +66,13 @@ export class Http2Stream extends Duplex {
 
   close(code: number = NGHTTP2_NO_ERROR, onClosed?: () => void): void {
     if (onClosed !== undefined) this.once('close', onClosed);
-    if (this.closed) return;
+    if (this.#isClosed) return;
     this.#send({ type: 'reset', code });
     this.receive({ type: 'reset', code });
   }
 
   receive(frame: StreamFrame): void {
-    if (this.closed) return;
+    if (this.#isClosed) return;
     if (frame.type === 'data') return void this.push(frame.bytes);
     if (frame.type === 'reset') return this.#onReset(frame.code);
     if (frame.type !== 'end') {
@@ -88,7 +89,7 @@ export class Http2Stream extends Duplex {
 
   override _write(bytes: Buffer, _encoding: string, done: () => void): void {
     if (!this.headersSent) this.respond();
-    if (this.closed) done();
+    if (this.#isClosed) done();
     else this.session.send(this.id, { type: 'data', bytes }, done);
   }
 
@@ -130,7 +131,7 @@ export class Http2Stream extends Duplex {
   /** The stream stays until its reader has had everything. */
   #destroyIfClosed(): void {
     if (
-      this.closed &&
+      this.#isClosed &&
       (this.readableEnded || (this.readableFlowing === null && this.readableLength === 0))
     )
       this.destroy();
@@ -139,11 +140,11 @@ export class Http2Stream extends Duplex {
 
 /** The peer sees lower-case names, text for all values but the status, and one value for each name. */
 function asReceived(headers: OutgoingHttpHeaders): IncomingHttpHeaders {
-  const entries = Object.entries(headers).flatMap(([name, value]) => {
+  const entries = Object.entries(headers).flatMap(([name, value]): [string, unknown][] => {
     if (value === undefined) return [];
     const lower = name.toLowerCase();
     if (lower === ':status') return [[lower, Number(value)]];
     return [[lower, lower === 'set-cookie' ? [value].flat() : [value].flat().join(', ')]];
   });
-  return Object.fromEntries(entries);
+  return Object.fromEntries(entries) as IncomingHttpHeaders;
 }

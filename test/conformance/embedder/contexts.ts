@@ -7,8 +7,13 @@ import type { EmbedderCase } from './cluster.ts';
 import { type Order, probe, type Report } from './probe-actor.ts';
 
 const tenant = new AsyncLocalStorage<string>();
-const seen: { readonly by: string; readonly sender: string; readonly context: string | undefined }[] = [];
-const note = (by: string, sender: string): void => void seen.push({ by, sender, context: tenant.getStore() });
+const seen: {
+  readonly by: string;
+  readonly sender: string;
+  readonly context: string | undefined;
+}[] = [];
+const note = (by: string, sender: string): void =>
+  void seen.push({ by, sender, context: tenant.getStore() });
 
 const audit = defineActor<null, Order, Report>({
   ...probe,
@@ -32,12 +37,18 @@ export const contextCases: readonly EmbedderCase[] = [
       documents.changes$.subscribe(({ name }) => note('subscriber', name));
       const request = (sender: string) =>
         tenant.run(sender, () =>
-          Promise.all([node.actor(audit, node.id).ask({ verb: 'note', text: sender }), documents.put(sender, '')]),
+          Promise.all([
+            node.actor(audit, node.id).ask({ verb: 'note', text: sender }),
+            documents.put(sender, ''),
+          ]),
         );
       await Promise.all(['red', 'blue'].map(request));
       await until(() => seen.length === 4, 'every callback has run');
       tenant.disable();
-      assert.deepEqual(seen.filter(({ sender, context = sender }) => context !== sender), []);
+      assert.deepEqual(
+        seen.filter(({ sender, context = sender }) => context !== sender),
+        [],
+      );
     },
   },
 ];
