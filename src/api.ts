@@ -19,6 +19,7 @@ export type { MigrateOptions, MoveCheck } from './ports/migration.ts';
 export type * from './ports/placement.ts';
 export type * from './ports/recovery.ts';
 export type * from './ports/shutdown.ts';
+export type { DialledAddress } from './ports/transport.ts';
 export type { QemuBinary } from './ports/vmm/host.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/pending-calls.ts';

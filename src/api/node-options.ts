@@ -7,16 +7,10 @@ import type { LibvirtSettings } from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { HostLimits } from '../ports/placement.ts';
 import type { ShutdownSettings } from '../ports/shutdown.ts';
-import type { CongestionControl, HostPort } from '../ports/transport.ts';
+import type { CongestionControl, DialledAddress, HostPort } from '../ports/transport.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import type { Fencing } from '../ports/vms.ts';
 import type { ActorDefinition } from './actor-definition.ts';
-
-/** An address at which other hosts connect to a host. */
-export interface DialledAddress {
-  readonly host: string;
-  readonly port?: number;
-}
 
 /**
  * The options of `startNode`. If it fails, it rejects with a `DwcpError` and leaves nothing

@@ -13,14 +13,13 @@ import type { Maintenance, Placement } from '../ports/placement.ts';
 import type { ClusterRecovery } from '../ports/recovery.ts';
 import type { Flags } from '../ports/rollout.ts';
 import type { Settings } from '../ports/settings.ts';
-import type { HostPort } from '../ports/transport.ts';
+import type { DialledAddress, HostPort } from '../ports/transport.ts';
 import type { Vms, WaitingVm } from '../ports/vms.ts';
 import type { CallOptions } from '../util/pending-calls.ts';
 import type { ActorAddress, ActorHandle, ActorType } from './actors.ts';
 import type { Documents, DocumentsOptions } from './documents.ts';
 import type { EachVmOptions } from './each-vm.ts';
 import type { ElectOptions, Term } from './elections.ts';
-import type { DialledAddress } from './node-options.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,

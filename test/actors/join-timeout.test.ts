@@ -34,7 +34,12 @@ function secondsUntilTimeout(receivedMibAt: (seconds: number) => number): number
       collections: { sizeBytes: 0 },
     },
   };
-  const options = { self: 'b', log, dialHost: () => {} } as unknown as GroupChangeActorOptions;
+  const options = {
+    self: 'b',
+    log,
+    dialHost: () => {},
+    whyUnlinked: () => {},
+  } as unknown as GroupChangeActorOptions;
   const actor: ActorRef<GroupChangeMessage> = spawnGroupChangeActor({ spawn }, options);
   const answers: string[] = [];
   actor.tell({

@@ -231,6 +231,8 @@ function spawnActors(
     isConnected,
     healthOf,
     dialHost: call,
+    whyUnlinked: () =>
+      view.links.size === 0 ? [...view.linkProblemByPeer.values()][0] : undefined,
   };
   const changes = spawnGroupChangeActor(host, group);
   const members = (): readonly GroupMember[] =>

@@ -45,6 +45,8 @@ export interface GroupChangeActorOptions {
   readonly isConnected: (host: string) => boolean;
   readonly healthOf: (host: string) => HostHealth;
   /** Connects to the host at `address` as a peer, and completes with its name. */
+  /** Why this host has no link at all, if that is known. */
+  readonly whyUnlinked: () => DwcpError | undefined;
   readonly dialHost: (address: HostPort, done: Completion<string>) => void;
 }
 
@@ -311,8 +313,11 @@ class GroupChangeActor {
           failed(formatPendingError('add or remove a host', hostsNeedingUpgrade)),
           context,
         );
-      const what = `"${change.host}" could not join the cluster within ${seconds} s: ${this.#options.log.group().problem}`;
-      const hint = 'The agent keeps trying. Check the result with: dwcp group list';
+      const linkProblem = this.#options.whyUnlinked();
+      const why = linkProblem?.message ?? this.#options.log.group().problem;
+      const what = `"${change.host}" could not join the cluster within ${seconds} s: ${why}`;
+      const hint =
+        linkProblem?.hint ?? 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
     if (change.type === 'remove' || this.#options.log.status?.isReconfiguring) {

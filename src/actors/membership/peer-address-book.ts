@@ -8,7 +8,7 @@ import { z } from 'zod';
 import type { PeerAddress } from '../../api.ts';
 import type { GroupHost } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
-import type { HostPort } from '../../ports/transport.ts';
+import type { DialledAddress, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { isSameAddress, isWildcardAddress } from '../../util/input/address.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -150,11 +150,7 @@ export class PeerAddressBook {
   }
 
   /** Takes an operator's word for a peer's address. Without a port, that stays as it is. */
-  setAddress(
-    id: string,
-    address: Pick<HostPort, 'host'> & Partial<HostPort>,
-    done: Completion<void>,
-  ): void {
+  setAddress(id: string, address: DialledAddress, done: Completion<void>): void {
     const peer = this.#recordOf(id);
     if (peer === undefined) return done(failed(unknownPeerError(id, this.#options.self)));
     const { host, port = this.#movedPeers.current(peer).port } = address;

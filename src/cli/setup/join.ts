@@ -70,13 +70,7 @@ async function joinCluster(config: string, { host: name, address }: JoinToken): 
   await withAgent({ config }, (client) =>
     client.joinGroup(address).catch(async (error: unknown) => {
       // The agent has the log already if this is a repetition, or a host that knew its name has called.
-      if ((await client.groupMembers()).length > 0) return;
-      const problem = (await client.status()).peers.find((peer) => !peer.connected)?.problem;
-      if (!problem) throw error;
-      const what = `"${name}" cannot join: ${problem.message}`;
-      throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
-        hint: `${problem.hint ?? 'Fix that.'} Then repeat this command.`,
-      });
+      if ((await client.groupMembers()).length === 0) throw error;
     }),
   );
   // The log lists an earlier host of this name too. Only a commit shows that this one is in.

@@ -25,6 +25,12 @@ export interface HostPort {
   readonly port: number;
 }
 
+/** An address at which other hosts connect to a host. The port may be left out. */
+export interface DialledAddress {
+  readonly host: string;
+  readonly port?: number;
+}
+
 export interface ControlListener {
   readonly port: number;
   close(): void;

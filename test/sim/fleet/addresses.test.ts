@@ -140,11 +140,11 @@ test('a host behind NAT is dialled at the ports that it advertises', () => {
 
 test('a host behind NAT that advertises nothing learns why it cannot join', () => {
   const group = behindNat(undefined);
-  assert.notEqual(refusal(group.join('c', 'a')), 'done');
-  const problem = group.node('c').view.linkProblemByPeer.get('a');
+  const outcome = group.join('c', 'a');
+  assert.ok(!outcome.ok);
   assert.match(
-    problem?.message ?? '',
+    outcome.error.message,
     /a answers, but does not connect back to this host at c:7000/,
   );
-  assert.match(problem?.hint ?? '', /set advertise/);
+  assert.match(outcome.error.hint ?? '', /set advertise/);
 });
