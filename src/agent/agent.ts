@@ -2,6 +2,7 @@
  * Starts and stops the parts of a host agent: the node, the admin service and the metrics server.
  */
 
+import { actorsByNode } from '../actors/assembly/node-actors.ts';
 import { mkdirSync } from 'node:fs';
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../api/node.ts';
@@ -41,6 +42,8 @@ export async function runAgent(
   makeDataDirectory(config.dataDir);
   const node = await dependencies.startNode(nodeOptions(config, dependencies.logger));
   logEvents(node, dependencies.logger);
+  const actors = actorsByNode.get(node);
+  if (actors !== undefined) actors.events.causes.fallback = { via: 'agent' };
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
   let stopWatchingFlagsFile = () => {};

@@ -10,6 +10,7 @@ import { addConfigCommands } from './commands/config.ts';
 import { addCutoverCommand } from './commands/cutover.ts';
 import { addDemoCommand } from './commands/demo.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
+import { addEventsCommand } from './commands/events.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
 import { addGroupCommands } from './commands/group.ts';
 import { addHostCommands } from './commands/host.ts';
@@ -82,7 +83,13 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
     addCancelCommand,
     addRelayCommand,
   ],
-  'Monitor:': [addStatusCommand, addUiCommand, addMigrationsCommand, addMovesCommand],
+  'Monitor:': [
+    addStatusCommand,
+    addEventsCommand,
+    addUiCommand,
+    addMigrationsCommand,
+    addMovesCommand,
+  ],
   'Place VMs:': [addPlanGoalCommands, addPlanCommands, addExplainCommand, addForecastCommand],
   'Manage the cluster:': [
     addHostCommands,

@@ -147,7 +147,12 @@ export class RunningNode implements DwcpNode {
     this.state = dependencies.state;
     this.id = options.id;
     this.address = node.ports;
-    this.placement = placementFacade(node.placement, dependencies.forecasts, this.#calls);
+    this.placement = placementFacade(
+      node.placement,
+      dependencies.forecasts,
+      node.events,
+      this.#calls,
+    );
     this.vms = vmsFacade(node.vms, this.#calls, () => node.members());
     this.domains = domainsFacade(node.vms, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.

@@ -3,6 +3,7 @@
  * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
  * simulator runs exactly the same code.
  */
+
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -16,7 +17,9 @@ import { includesEarlierRelease } from '../compat/data-directory.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
 import type { OpenedGroup } from '../era/open.ts';
-import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
+import { type SpawnedGroup, type SpawnGroupOptions, spawnGroup } from '../era/spawn.ts';
+import { ClusterEvents } from '../events/cluster-events.ts';
+import { EventNotes } from '../events/notes.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { ListeningPorts } from '../link/options.ts';
 import type { LinkReport } from '../link/reports.ts';
@@ -59,6 +62,7 @@ export interface SpawnedNode {
   readonly log: AppliedLog;
   readonly placement: SpawnedPlacement;
   readonly settings: ClusterSettings;
+  readonly events: ClusterEvents;
   readonly vms: VmSubsystem;
   readonly volumes: HostVolumes | undefined;
   readonly changes: ActorRef<GroupChangeMessage>;
@@ -99,7 +103,11 @@ function spawnActors(
   const links = new PeerLinks();
   const { bootCount, formerIdentity } = opened.group.boot;
   const electionMs = options.group?.electionMs ?? NODE_DEFAULTS.electionMs;
-  const groupDependencies = { ...dependencies, flags: view.flags, electionMs };
+  const notes = new EventNotes(view.causes, dependencies.wallMs);
+  if (endReports)
+    endReports.noteOf = (vm, ending) => notes.ofRunEnd(vm, ending, view.shutdownStage !== null);
+  const addNote = notes.addTo.bind(notes);
+  const groupDependencies = { ...dependencies, flags: view.flags, electionMs, addNote };
   const spawnedGroup = spawnConsensusGroup(host, options, groupDependencies, opened.group, links);
   const { ownership, routes, eraChangeProposer, log, guard } = spawnedGroup;
   const onDemandLinks = new OnDemandLinks(host, {
@@ -118,6 +126,7 @@ function spawnActors(
     view,
     random: dependencies.random,
   };
+  const events = new ClusterEvents({ ...commonDependencies, wallMs: dependencies.wallMs });
   const overrides = overridesIn(options);
   const settings = new ClusterSettings({ ...commonDependencies, electionMs }, overrides);
   view.configuration = reportedConfiguration(overrides, options.fencing ?? {});
@@ -209,6 +218,7 @@ function spawnActors(
     ...wiring,
     peers,
     adoption,
+    events,
     endReports,
     placement,
     storage,
@@ -267,6 +277,7 @@ function spawnActors(
     ownership,
     placement,
     settings,
+    events,
     vms,
     volumes,
     changes,
@@ -314,7 +325,7 @@ function spawnActors(
 function spawnConsensusGroup(
   host: ActorHost,
   options: SpawnNodeOptions,
-  dependencies: SpawnNodeDependencies & Pick<NodeView, 'flags'> & { readonly electionMs: number },
+  dependencies: SpawnNodeDependencies & Pick<SpawnGroupOptions, 'flags' | 'electionMs' | 'addNote'>,
   opened: OpenedGroup,
   links: PeerLinks,
 ): SpawnedGroup {

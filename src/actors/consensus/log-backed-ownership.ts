@@ -9,7 +9,11 @@ import type {
   Ownership,
 } from '../../ports/group/ownership.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
-import type { OwnershipAnswer, VmOwnership } from '../../ports/ownership/types.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { AppliedLog, OwnershipListener } from './applied-log.ts';
@@ -33,6 +37,8 @@ export interface LogBackedOwnershipDependencies extends Pick<EngineDependencies,
   readonly log: AppliedLog;
   readonly owner: ActorRef<OwnerMessage>;
   readonly gate?: ClusterGate;
+  /** Tells the cluster's history when and why a command was given. */
+  readonly addNote?: (command: OwnershipCommand) => OwnershipCommand;
 }
 
 export class LogBackedOwnership implements EraOwnership {
@@ -58,9 +64,11 @@ export class LogBackedOwnership implements EraOwnership {
       const untrustedResultError = this.#divergedOrSplitClusterError(commands);
       done(untrustedResultError === null ? outcome : failed(untrustedResultError));
     };
-    const tellResult = this.#dependencies.owner.tell({
+    const { owner, addNote = (command) => command } = this.#dependencies;
+    const [first, ...others] = commands;
+    const tellResult = owner.tell({
       type: 'propose',
-      commands,
+      commands: [addNote(first), ...others.map(addNote)],
       timeoutMs,
       done: onAnswer,
     });

@@ -39,6 +39,8 @@ export interface OwnerOptions {
    * committed. Proposals then wait for it, so that even a new cluster's first VMs use that format.
    */
   readonly expectsFormatUpgrade: () => boolean;
+  /** Whether the cluster's data format has the history. A host of 0.3.0 cannot read a note. */
+  readonly acceptsNotes: () => boolean;
   /**
    * Called if the log rejects this agent's start because the host was removed from the cluster. The
    * host cannot simply halt, because its vote may still be needed.
@@ -207,7 +209,8 @@ class OwnerActor {
     });
     context.effect(() => {
       const { replica } = this.#options;
-      const bytes = encodeCommand(command);
+      const { event: _, ...plainCommand } = command;
+      const bytes = encodeCommand(this.#options.acceptsNotes() ? command : plainCommand);
       const tellResult = replica.tell({ type: 'propose', command: bytes, timeoutMs, done });
       if (tellResult === 'accepted') return;
       const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';

@@ -4,6 +4,7 @@
  */
 
 import type { z } from 'zod';
+import type { EventNote } from '../../ports/events.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { DocumentCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { LoggedDocument } from '../../protocols/ownership/logged-document.ts';
@@ -39,6 +40,8 @@ export interface DocumentKind<T> {
    * changes only when enough voters submit identical text.
    */
   readonly isEquivalentDraft?: (ownDocument: T, draft: T, voter: string) => boolean;
+  /** What the cluster's history says of a change, if anything. Null is no document. */
+  readonly eventOf?: (name: string, before: T | null, after: T | null) => EventNote | null;
 }
 
 const PROPOSAL_TIMEOUT_MS = 10_000;
@@ -156,7 +159,9 @@ export class Shelf<T> {
     const sizeBytes =
       text === null ? 0 : LoggedDocument.of(commandFields.key, 0, text, []).sizeBytes;
     const addedBytes = sizeBytes - (this.document(name)?.sizeBytes ?? 0);
-    this.#proposeWithinQuota({ type: 'put', ...commandFields, text }, addedBytes, purpose, done);
+    const event = this.#kind.eventOf?.(name, this.get(name), value);
+    const command = { type: 'put', ...commandFields, text, ...(event && { event }) } as const;
+    this.#proposeWithinQuota(command, addedBytes, purpose, done);
   }
 
   annotate(name: string, note: string, done: Completion<void>): void {

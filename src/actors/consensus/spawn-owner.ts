@@ -5,8 +5,12 @@ import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
 import { AppliedLog, type EraStart, type ReplicaHooks } from './applied-log.ts';
 import { type DepartureMessage, type DepartureOptions, departureActor } from './departure.ts';
-import type { EngineDependencies } from './engine.ts';
-import { type ClusterGate, type EraOwnership, LogBackedOwnership } from './log-backed-ownership.ts';
+import {
+  type ClusterGate,
+  type EraOwnership,
+  LogBackedOwnership,
+  type LogBackedOwnershipDependencies,
+} from './log-backed-ownership.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import {
@@ -17,7 +21,8 @@ import {
 } from './owner-records.ts';
 import { UpgradeWatch } from './upgrade-watch.ts';
 
-export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
+export interface SpawnOwnerOptions
+  extends Pick<LogBackedOwnershipDependencies, 'flags' | 'addNote'> {
   readonly host: string;
   /** The initial voters. Empty until this host has learned about its cluster. */
   readonly voters: readonly string[];
@@ -142,6 +147,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
       isRejoining: options.isRejoining === true,
       storeJoined: recordJoin,
       expectsFormatUpgrade: () => formatUpgradeWatch.isUpgradeImminent,
+      acceptsNotes: () => log.machine.format.hasEvents,
     }),
   );
   owner = actor;

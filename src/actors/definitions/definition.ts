@@ -14,6 +14,7 @@ import {
 } from '../../hypervisors/vmm/command-line.ts';
 import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { EventNote } from '../../ports/events.ts';
 import { fileFingerprintSchema } from '../../ports/file-content.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import { VM_DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
@@ -113,8 +114,28 @@ export function validateDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
   return validate(domainSchema, spec, `the definition of "${vm}"`, hint);
 }
 
+/** Hosts keep a definition up to date as its VM runs. The history has only what somebody chose. */
+function definitionEventOf(
+  vm: string,
+  before: Definition | null,
+  after: Definition | null,
+): EventNote | null {
+  const change = (detail: string): EventNote => ({ kind: 'definition', vm, detail });
+  if (after === null) return change('undefined');
+  if (before === null)
+    return after.spec.kind === 'libvirt'
+      ? { kind: 'adoption', vm, host: after.spec.host }
+      : change('defined');
+  if (before.wantsProtection !== after.wantsProtection)
+    return change(`protection ${after.wantsProtection ? 'on' : 'off'}`);
+  if (!before.autostart !== !after.autostart)
+    return change(`autostart ${after.autostart ? 'on' : 'off'}`);
+  return null;
+}
+
 export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
   prefix: VM_DEFINITION_PREFIX,
+  eventOf: definitionEventOf,
   schema: z.object({
     spec: z.union([specSchema, domainSchema]),
     images: z.object({ host: name, epoch: amount }).nullable(),

@@ -16,7 +16,7 @@ import type { ReplicaCommand } from '../consensus/messages.ts';
 import type { OwnerMessage } from '../consensus/owner.ts';
 import { storeExcludedMarker } from '../consensus/owner-records.ts';
 import { INTRODUCTION_ACTOR_PATH, PeerAdmission } from '../consensus/peer-admission.ts';
-import { spawnOwner } from '../consensus/spawn-owner.ts';
+import { type SpawnOwnerOptions, spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkAdmissionGuard } from '../link/options.ts';
 import type { PeerEvent } from '../router.ts';
@@ -35,6 +35,7 @@ import { VerifyingOwnership } from './verifying-ownership.ts';
 export interface SpawnGroupOptions
   extends EraDependencies,
     OpenedGroup,
+    Pick<SpawnOwnerOptions, 'addNote'>,
     Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
     Pick<EraChangeProposerOptions, 'trust' | 'quarantineAt'> {
   readonly dataDir: string;

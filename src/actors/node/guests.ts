@@ -168,7 +168,8 @@ export class GuestTable {
     this.forget(name);
     const { epoch } = managed;
     const { endReports, offRecords, storage } = this.#options;
-    endReports?.add(name, epoch, 'stopped');
+    if (type === 'released') endReports?.addRelease(name, epoch);
+    else endReports?.add(name, epoch, 'stopped');
     const next = this.#unregisterLater(name, epoch, context, { type, done: () => done(outcome) });
     if (type === 'killed') return this.#recordStop(managed, next, context);
     context.effect(() => {

@@ -29,6 +29,11 @@ const DRAIN_DOCUMENT_KIND: DocumentKind<Drain> = {
     // An option that this release cannot read must not open the host.
     options: drainOptionsSchema.optional().catch(undefined),
   }),
+  eventOf: (host, before, after) => {
+    const isDrained = after?.isDrained === true;
+    if (isDrained === (before?.isDrained === true)) return null;
+    return { kind: isDrained ? 'drain' : 'restore', host };
+  },
   // Voters agree on a drain even if a VM came or went between their commands.
   isEquivalentDraft: (ownDocument, draft) =>
     ownDocument.isDrained === draft.isDrained &&

@@ -1,4 +1,5 @@
 /** `node.placement`. Each command checks its input and asks the placement actor. */
+
 import type { Placement } from '../../ports/placement.ts';
 import { PlacementChecker } from '../../protocols/placement/checker.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
@@ -7,6 +8,7 @@ import { rankHosts } from '../../protocols/placement/verdicts.ts';
 import { operatorName } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { ActorCalls } from '../ask.ts';
+import type { ClusterEvents } from '../events/cluster-events.ts';
 import { validateGuestName } from '../options/accept.ts';
 import { validate } from '../schemas.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
@@ -17,8 +19,9 @@ import type { SpawnedPlacement } from './spawn.ts';
 const GOAL_HINT = 'See the options of a plan with: dwcp evacuate --help';
 
 export function placementFacade(
-  { actor, plans, rules, history, rates }: SpawnedPlacement,
+  { actor, plans, rules, rates }: SpawnedPlacement,
   forecasts: LinkForecasts,
+  events: ClusterEvents,
   calls: ActorCalls,
 ): Placement {
   rates.forecasts = () => forecasts.list();
@@ -49,14 +52,12 @@ export function placementFacade(
     },
     moves: async () => {
       const { hosts, unresponsiveHosts } = await survey();
-      const migrations = hosts
-        .flatMap((host) => host.moves)
-        .map(({ profile: _, ...migration }) => migration);
-      return { moves: migrations.sort((a, b) => b.ageMs - a.ageMs), silent: unresponsiveHosts };
+      const reported = hosts.flatMap((host) => host.moves);
+      return { moves: events.moves(reported), silent: unresponsiveHosts };
     },
     attribute: (migrationId, operator) => {
       const name = validateInput(operatorName, 'the operator', operator);
-      history.recordRequester(migrationId, { operator: name, planId: null });
+      events.causes.attributeMigration(migrationId, { via: 'program', by: name });
     },
     setRules: (vm, submitted) =>
       calls.begin((done) => storeRules(rules, validateGuestName(vm), submitted, done)),

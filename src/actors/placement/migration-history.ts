@@ -1,12 +1,12 @@
 /**
- * The outgoing migrations since this agent started, with who requested each and what was measured.
+ * The outgoing migrations since this agent started, with what was measured, for the planner.
  */
+
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import type { GroupMove } from '../../ports/placement.ts';
 import { MigrationMeter } from '../../protocols/forecast/migration-meter.ts';
 import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
-
-type Requester = Pick<GroupMove, 'operator' | 'planId'>;
+import type { Causes } from '../events/causes.ts';
 
 interface HistoryEntry {
   readonly status: MigrationStatus;
@@ -16,8 +16,6 @@ interface HistoryEntry {
 }
 
 const ENDED_MIGRATIONS_KEPT = 256;
-/** For how many migrations the requester is remembered. This exceeds what a host can queue. */
-const REQUESTERS_MAX = 2_048;
 /**
  * How long after a migration has ended its link still counts as busy. The delay is needed because
  * the migration's bandwidth limit is removed from the link slightly after the end.
@@ -31,13 +29,6 @@ const STATE_BY_FINAL_PHASE: Partial<Record<MigrationPhase, GroupMove['state']>> 
 
 export class MigrationHistory {
   readonly #entries = new Map<string, HistoryEntry>();
-  readonly #requesters = new Map<string, Requester>();
-
-  recordRequester(migrationId: string, requester: Requester): void {
-    this.#requesters.set(migrationId, requester);
-    const [oldest = ''] = this.#requesters.keys();
-    if (this.#requesters.size > REQUESTERS_MAX) this.#requesters.delete(oldest);
-  }
 
   add(status: MigrationStatus, nowUs: number): void {
     const { migrationId, side, phase } = status;
@@ -56,7 +47,7 @@ export class MigrationHistory {
     for (const [id] of ended.slice(0, -ENDED_MIGRATIONS_KEPT)) this.#entries.delete(id);
   }
 
-  list(nowUs: number): readonly MigrationFacts[] {
+  list(nowUs: number, causes: Causes): readonly MigrationFacts[] {
     return [...this.#entries].map(([migrationId, { status, meter, requestedAtUs }]) => ({
       migrationId,
       vm: status.guest,
@@ -65,7 +56,8 @@ export class MigrationHistory {
       memoryBytes: status.totalBytes,
       state: STATE_BY_FINAL_PHASE[status.phase] ?? (status.isWaiting ? 'waiting' : 'moving'),
       ageMs: Math.round((nowUs - requestedAtUs) / 1000),
-      ...(this.#requesters.get(migrationId) ?? { operator: null, planId: null }),
+      operator: causes.ofMigration(migrationId).by ?? null,
+      planId: causes.ofMigration(migrationId).planId ?? null,
       profile: hasRepresentativeSpeed(status) ? meter.profile() : null,
     }));
   }

@@ -17,6 +17,7 @@ import {
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
+import type { KnownCause } from '../events/causes.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import { newMigrationIds } from '../ids.ts';
 import { mismatchErrorOf } from '../migration/comparison.ts';
@@ -24,7 +25,6 @@ import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
 import { toProblem } from '../view/view.ts';
-import type { MigrationHistory } from './migration-history.ts';
 
 export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;
 
@@ -34,7 +34,6 @@ export interface OrderExecutorDependencies {
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly random: Random;
-  readonly history: MigrationHistory;
   /** The configured bandwidth limit per migration, which a plan cannot exceed; 0 is unlimited. */
 }
 
@@ -89,12 +88,12 @@ export class MigrationOrderExecutor {
 
   #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MigrationEnded>): void {
     if (effect.type === 'migrate') return this.#migrate(order, context);
-    const { node, history, view } = this.#dependencies;
-    const { operator, planId, maxBandwidth } = order.migration;
+    const { node, view } = this.#dependencies;
+    const { maxBandwidth } = order.migration;
     const commandFields = { migrationId: effect.migrationId, done: () => {} };
     switch (effect.type) {
       case 'attribute':
-        return history.recordRequester(effect.migrationId, { operator, planId });
+        return view.causes.attributeMigration(effect.migrationId, causeOf(order.migration));
       case 'cancel':
         return context.effect(() => node.tell({ type: 'cancel', ...commandFields }));
       case 'cutover':
@@ -117,8 +116,8 @@ export class MigrationOrderExecutor {
       const outcome = ended.ok ? succeeded(toProblem(mismatchErrorOf(ended.value))) : ended;
       return { type: 'ended', migration, planner, outcome };
     });
-    const { node, view, random, history } = this.#dependencies;
-    const { vm: guestName, to, maxDowntimeMs, operator, planId, disks } = migration;
+    const { node, view, random } = this.#dependencies;
+    const { vm: guestName, to, maxDowntimeMs, disks } = migration;
     const maxBandwidth = lowestLimit(
       migration.maxBandwidth,
       view.settings()['migrations.maxBandwidth'],
@@ -138,7 +137,7 @@ export class MigrationOrderExecutor {
     // The plan has checked the rules, and may split an affinity group while it migrates its members.
     const options = { to, maxBandwidth, ignoreRules: true, ...migrateOptions, ...holdOptions };
     const ids = newMigrationIds(random);
-    history.recordRequester(ids.migrationId, { operator, planId });
+    view.causes.attributeMigration(ids.migrationId, causeOf(migration));
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the
     // flag can judge the result. The flag decided which bandwidth estimates the plan used.
     view.flags.evaluateAndRecord('prediction', ids.migrationId);
@@ -158,4 +157,8 @@ export class MigrationOrderExecutor {
         );
     });
   }
+}
+
+function causeOf({ operator, planId, reason }: Order['migration']): KnownCause {
+  return { via: 'plan', by: operator, planId, reason: reason || null };
 }

@@ -56,7 +56,7 @@ export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: num
     ),
     heldCopies: heldBytesByVm,
     plans: plans.running(),
-    moves: [...dependencies.history.list(nowUs), ...plans.waitingMigrations()],
+    moves: [...dependencies.history.list(nowUs, view.causes), ...plans.waitingMigrations()],
     links: dependencies.rates.list(nowUs),
     roundTripsMs: minRttMsByPeer(view),
     vms: [

@@ -27,6 +27,7 @@ import { randomHex } from '../ids.ts';
 import type { PeerEvent } from '../router.ts';
 import type { Drains } from './drains.ts';
 import { HostTable } from './hosts.ts';
+import type { MigrationHistory } from './migration-history.ts';
 import {
   type MigrationEnded,
   MigrationOrderExecutor,
@@ -86,6 +87,7 @@ export type PlacementActorMessage =
   | { readonly type: 'beat' };
 
 export interface PlacementOptions extends OrderExecutorDependencies {
+  readonly history: MigrationHistory;
   readonly storage: Storage;
   readonly wallMs: () => number;
   /** The configured peers. */

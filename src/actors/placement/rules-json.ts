@@ -28,6 +28,11 @@ const vmRulesSchema: z.ZodType<VmRules> = z.strictObject({
 
 export const RULES_DOCUMENT_KIND: DocumentKind<VmRules> = {
   prefix: 'rules/',
+  eventOf: (vm, _, after) => ({
+    kind: 'definition',
+    vm,
+    detail: after === null ? 'placement rules cleared' : 'placement rules set',
+  }),
   schema: vmRulesSchema,
 };
 

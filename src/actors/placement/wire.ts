@@ -36,6 +36,7 @@ const migrationAttemptSchema = z.object({ planId: name, vm: name, retries: amoun
 const migrationOrderSchema = migrationAttemptSchema.extend({
   to: name,
   operator: name,
+  reason: z.string().max(512),
   maxDowntimeMs: amount.max(3_600_000),
   maxBandwidth: amount,
   isWithdrawn: z.boolean(),

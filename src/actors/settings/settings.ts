@@ -25,6 +25,10 @@ import { validateSettingKey } from './keys.ts';
 export const SETTING_DOCUMENT_KIND: DocumentKind<SettingValue> = {
   prefix: 'setting/',
   schema: z.union([z.string(), z.number(), z.boolean()]),
+  eventOf: (key, before, after) => ({
+    kind: 'setting',
+    detail: `${key}: ${before ?? 'default'} -> ${after ?? 'default'}`,
+  }),
 };
 
 interface SettingsDependencies extends ShelfDependencies {

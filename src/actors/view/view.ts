@@ -25,6 +25,7 @@ import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
+import { Causes } from '../events/causes.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
@@ -79,6 +80,7 @@ export class NodeView {
   /** The mode that each peer's link last reported. A link with no entry is in its initial mode. */
   readonly linkModeByPeer: Map<string, LinkModeStatus> = new Map();
   readonly migrations: Map<string, MigrationStatus> = new Map();
+  readonly causes: Causes = new Causes();
   readonly flags: MigrationFlagTracker = new MigrationFlagTracker();
   /** The health of suspect and dead hosts. All other hosts are alive. */
   readonly unhealthyHosts: Map<string, HostHealth> = new Map();

@@ -1,5 +1,6 @@
 /** Runs the adoptions of this host, one per VM at a time, and gives up VMs that it does not run. */
 
+import type { EventNote } from '../../ports/events.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
@@ -19,6 +20,7 @@ import type { StartPlan } from '../../protocols/vms/boot.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import type { KnownCause } from '../events/causes.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { VmOffRecords } from '../node/custody/off-records.ts';
 import type { NodeMessage } from '../node/messages.ts';
@@ -51,12 +53,16 @@ export interface AdoptionCandidate extends AdoptedVm {
   readonly open: (done: Completion<Guest>) => void;
   /** Called every few seconds while the embedder prepares for the VM. */
   readonly onStillPreparing?: () => void;
+  /** Default: whoever has asked this host for the start or the adoption. */
+  readonly cause?: KnownCause | undefined;
 }
 
 interface AdoptionInProgress {
   readonly candidate: AdoptionCandidate;
   readonly core: Adopt;
   readonly done: Completion<string>;
+  /** For the cluster's history. */
+  readonly event: EventNote;
   guest: Guest | null;
   endEmbedderPreparation?: () => void;
 }
@@ -93,7 +99,9 @@ export class VmAdopter {
       this.#startVerdictAfterRegister(entry),
     );
     const preparation = this.#embedderPreparationTime(name);
-    this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
+    const kind = candidate.adoptsProcess ? 'adoption' : 'start';
+    const event = { kind, ...(candidate.cause ?? view.causes.of(kind, name)) } as const;
+    this.#step({ candidate, core, done, event, guest: null }, { type: 'begin', preparation });
   }
 
   /** Why a start here would be refused for an earlier process of the VM, or null. */
@@ -144,8 +152,21 @@ export class VmAdopter {
     // Keep a VM of this name from starting until the log answers, because the pending `unregister`
     // would remove the new VM's log entry.
     this.#vmsBeingAdopted.add(vm);
+    const stop = {
+      kind: 'stop',
+      reason: 'it was declared off',
+      ...view.causes.find('stop', vm),
+    } as const;
     ownership.propose(
-      [{ type: 'unregister', vm, host, epoch: ownershipEntry.epoch }],
+      [
+        {
+          type: 'unregister',
+          vm,
+          host,
+          epoch: ownershipEntry.epoch,
+          ...(isConfirmedOff && { event: stop }),
+        },
+      ],
       null,
       (answered) => {
         this.#vmsBeingAdopted.delete(vm);
@@ -206,10 +227,13 @@ export class VmAdopter {
           (outcome) => step({ type: 'prepared', outcome }),
         );
         return;
-      case 'propose':
-        return ownership.propose([effect.command], REGISTER_TIMEOUT_MS, (outcome) =>
+      case 'propose': {
+        const { command } = effect;
+        const noted = command.type === 'register' ? { ...command, event: run.event } : command;
+        return ownership.propose([noted], REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
         );
+      }
       case 'recordStart':
         return offRecords.recordStart(name, effect.start, (outcome) =>
           step({ type: 'startRecorded', outcome }),
@@ -234,9 +258,9 @@ export class VmAdopter {
       case 'dropOffRecord':
         return offRecords.drop(name);
       case 'unregister':
-        return this.#unregister(name, effect.epoch);
+        return this.#unregister(name, effect.epoch, effect.error);
       case 'reregister':
-        return this.#reregister(name, effect.epoch, (outcome) =>
+        return this.#reregister(run, effect.epoch, (outcome) =>
           step({ type: 'reregistered', outcome }),
         );
       case 'finish':
@@ -285,20 +309,29 @@ export class VmAdopter {
   }
 
   /** Both commands leave together, so that the name is free for as short a time as possible. */
-  #reregister(vm: string, epoch: number, done: Completion<unknown>): void {
+  #reregister(
+    { candidate, event }: AdoptionInProgress,
+    epoch: number,
+    done: Completion<unknown>,
+  ): void {
+    const vm = candidate.name;
     const { host, ownership } = this.#dependencies;
     const unregister = { type: 'unregister', vm, host, epoch } as const;
-    ownership.propose([unregister, { type: 'register', vm, host }], REGISTER_TIMEOUT_MS, done);
+    ownership.propose(
+      [unregister, { type: 'register', vm, host, event }],
+      REGISTER_TIMEOUT_MS,
+      done,
+    );
   }
 
   /**
    * Removes the VM from the replicated log after a failed adoption. The proposal has no timeout,
    * because the name of a VM that never ran must not stay taken.
    */
-  #unregister(vm: string, epoch: number): void {
+  #unregister(vm: string, epoch: number, { message: detail }: DwcpError): void {
     const { host, ownership, offRecords } = this.#dependencies;
     offRecords.ended(vm, epoch);
-    ownership.propose([{ type: 'unregister', vm, host, epoch }], null, () => {});
+    ownership.propose([{ type: 'unregister', vm, host, epoch, event: { detail } }], null, () => {});
   }
 }
 

@@ -1,16 +1,30 @@
 /** What a peer may ask about a VM, and what it may answer. */
 
 import { z } from 'zod';
+import { EVENT_CHANNELS, type EventKind } from '../../ports/events.ts';
 import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import type { AnswerTo } from '../call-wire.ts';
+import type { KnownCause } from '../events/causes.ts';
+import { causeSchema } from '../events/schemas.ts';
 import { amount, name, optional, vmNameSchema } from '../schemas.ts';
 import { writersSchema, writtenVolumesSchema } from './writers/schemas.ts';
 
 /** An operator's request, which one agent passes on to another. */
 export type ForwardedRequest = z.output<typeof forwardedRequestSchema>;
-export type VmCallRequest = VmRequest | FindWritersRequest | ForwardedRequest;
+export type VmCallRequest = (VmRequest & WithCause) | FindWritersRequest | ForwardedRequest;
 export type VmAnswerTo<R extends VmCallRequest> = AnswerTo<R, typeof VM_CALLS.answerSchemas>;
+
+export interface WithCause {
+  readonly cause?: KnownCause | undefined;
+}
+
+/** These requests say who gave the command, for the cluster's history. */
+export const EVENT_KIND_BY_REQUEST: Partial<Record<VmRequest['type'], EventKind>> = {
+  start: 'start',
+  stop: 'stop',
+  alreadyOff: 'stop',
+};
 
 /** It must fit into one frame, also in the base64 of 0.3.0. */
 export const FORWARDED_MESSAGE_BYTES_MAX = 675_000;
@@ -24,6 +38,8 @@ const forwardedRequestSchema = z.object({
   method: name,
   message: forwardedMessageSchema,
   operator: operatorName,
+  /** Absent from 0.3.0. */
+  via: z.enum(EVENT_CHANNELS).optional().catch(undefined),
 });
 
 const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
@@ -36,6 +52,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     type: z.enum(['admit', 'start']),
     vm: vmNameSchema,
     stateIsLost: z.boolean().optional(),
+    cause: optional(causeSchema),
   }),
   z.object({
     type: z.literal('guard'),
@@ -52,7 +69,12 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     wantsRefusal: z.boolean().optional(),
   }),
   z.object({ type: z.literal('resume'), vm: vmNameSchema, epoch: amount }),
-  z.object({ type: z.literal('alreadyOff'), vm: vmNameSchema, epoch: optional(amount) }),
+  z.object({
+    type: z.literal('alreadyOff'),
+    vm: vmNameSchema,
+    epoch: optional(amount),
+    cause: optional(causeSchema),
+  }),
   z.object({
     type: z.literal('vouch'),
     vm: vmNameSchema,
@@ -62,6 +84,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     type: z.literal('stop'),
     vm: vmNameSchema,
     force: z.boolean(),
+    cause: optional(causeSchema),
     epoch: optional(amount),
   }),
 ]);

@@ -3,7 +3,6 @@
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { RunReportCommand } from '../../ports/ownership/history.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
-import type { RunEnd } from '../../ports/ownership/wanted.ts';
 import { isRunEndCurrent } from '../../protocols/ownership/wanted.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../protocols/vms/procedure.ts';
 import {
@@ -18,9 +17,10 @@ import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion } from '../../util/errors.ts';
+import type { ClusterEvents } from '../events/cluster-events.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { VmEndReports } from '../node/custody/end-reports.ts';
+import type { EndReport, VmEndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { VmAdopter } from './adoption.ts';
 import type { FencingDependencies } from './fencing.ts';
@@ -31,6 +31,7 @@ export interface RestartDependencies
   readonly adoption: Pick<VmAdopter, 'strandedVms'>;
   readonly arrivalFacts: ArrivalFacts;
   readonly endReports: VmEndReports;
+  readonly events: Pick<ClusterEvents, 'report'>;
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly run: (core: VmProcedureCore<unknown>, done: Completion<unknown>) => void;
@@ -109,7 +110,8 @@ class RestartActor {
     for (const [vm, end] of this.#dependencies.endReports.pending) {
       if (
         this.#vmsWithEndReportInFlight.size < CONCURRENT_END_REPORTS_MAX &&
-        !this.#vmsWithEndReportInFlight.has(vm)
+        !this.#vmsWithEndReportInFlight.has(vm) &&
+        !this.#dependencies.endReports.vmsBeingExplained.has(vm)
       )
         this.#report(vm, end, context);
     }
@@ -126,7 +128,7 @@ class RestartActor {
     context.effect(() => this.#dependencies.ownership.propose([report], null, done));
   }
 
-  #report(vm: string, end: RunEnd, context: Context): void {
+  #report(vm: string, end: EndReport, context: Context): void {
     // First, because only the stored report of the end makes a restarted agent try this again.
     const missedRun = missedRunReport(vm, end.epoch, this.#dependencies.arrivalFacts);
     if (missedRun !== null) return this.#reportMissedRun(missedRun, context);
@@ -141,7 +143,9 @@ class RestartActor {
     if (isRunEndRelevant && !log.format.hasWantedStates && !isStoppedAndUnowned) return;
     this.#vmsWithEndReportInFlight.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
-    if (!isRunEndRelevant || !log.format.hasWantedStates)
+    // The history also has the end of a VM that nothing would restart.
+    const isForHistory = log.format.hasEvents && !knowledge.isDefined(vm);
+    if (!(isRunEndRelevant || isForHistory) || !log.format.hasWantedStates)
       return context.effect(() => endReports.remove(vm, end, done));
     const onProposed: Completion<unknown> = (answer) =>
       answer.ok ? endReports.remove(vm, end, done) : done(answer);
@@ -151,7 +155,7 @@ class RestartActor {
   }
 
   #perform(effect: LoopEffect, context: Context): void {
-    const { knowledge, endReports, warn, publishStartBlocker } = this.#dependencies;
+    const { knowledge, endReports, events, warn, publishStartBlocker } = this.#dependencies;
     const { vm } = effect;
     switch (effect.type) {
       case 'restartHere':
@@ -173,6 +177,7 @@ class RestartActor {
           const { message, hint } = effect.error;
           warn({ vm, hint }, `its restart failed and will be retried: ${message}`);
           publishStartBlocker(vm, message);
+          events.report({ kind: 'start', result: 'failed', via: 'restart', vm, detail: message });
         });
     }
   }

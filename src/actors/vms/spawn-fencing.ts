@@ -2,13 +2,15 @@
 
 import type { StartNodeOptions } from '../../api.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { EventNote } from '../../ports/events.ts';
 import { NO_RULES } from '../../ports/placement.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { Fencing } from '../../ports/vms.ts';
 import { FenceDeviceTrust } from '../../protocols/vms/fence-device-trust.ts';
 import { HostFencer, hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
-import type { Completion } from '../../util/errors.ts';
+import type { Completion, Outcome } from '../../util/errors.ts';
+import type { ClusterEvents } from '../events/cluster-events.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeView } from '../view/view.ts';
@@ -22,6 +24,7 @@ interface SpawnFencingDependencies
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
   readonly storage: Storage;
+  readonly events: ClusterEvents;
 }
 
 export interface SpawnedFencing {
@@ -35,7 +38,7 @@ const FENCING_REPORTS_MAX_AGE_US = 1_000_000;
 
 export function spawnFencing(
   host: ActorHost,
-  { clock, fencing, ports, placement, storage, view, warn }: SpawnFencingDependencies,
+  { clock, events, fencing, ports, placement, storage, view, warn }: SpawnFencingDependencies,
   vms: Pick<
     FencingDependencies,
     'knowledge' | 'leaseExpiry' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'
@@ -89,9 +92,22 @@ export function spawnFencing(
       settings,
       fencer,
       canAnyHostFence,
+      publishStartBlocker: (vm, obstacle) => {
+        const from = knowledge.log().get(vm)?.owner ?? null;
+        events.report({
+          kind: 'failover',
+          result: 'failed',
+          via: 'failover',
+          vm,
+          from,
+          detail: obstacle,
+        });
+        vms.publishStartBlocker(vm, obstacle);
+      },
       fence: (name, done) =>
         ports.fence(name, (outcome) => {
           if (outcome.ok) vms.onFenced(name);
+          events.report(fencingNote(knowledge.self, name, outcome));
           done(outcome);
         }),
       priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
@@ -108,6 +124,12 @@ export function spawnFencing(
     return leftUs === Infinity ? null : Math.ceil(leftUs / 1000);
   };
   return { actor, countdownMsOf };
+}
+
+function fencingNote(self: string, host: string, outcome: Outcome<unknown>): EventNote {
+  const reason = `it was unreachable from ${self}`;
+  const failure = !outcome.ok && ({ result: 'failed', detail: outcome.error.message } as const);
+  return { kind: 'fencing', via: 'failover', host, reason, ...failure };
 }
 
 /** The answer is kept for a moment, because it is needed for each VM and takes every host's report. */

@@ -43,6 +43,8 @@ import {
   vmFactsOfSpec,
 } from '../definitions/definition.ts';
 import { requiredStateOf } from '../definitions/domain-contents.ts';
+import type { ClusterEvents } from '../events/cluster-events.ts';
+import { causeOfUnaskedBoot } from '../events/notes.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
 import { askAllHosts } from './ask-all.ts';
@@ -68,11 +70,13 @@ import {
 } from './procedures.ts';
 import { putDefinition } from './put-definition.ts';
 import {
+  EVENT_KIND_BY_REQUEST,
   type ForwardedRequest,
   isStartOrStopRequest,
   VM_CALLS,
   type VmAnswerTo,
   type VmCallRequest,
+  type WithCause,
 } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
@@ -87,6 +91,7 @@ export interface VmsDependencies
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
+  readonly events: ClusterEvents;
   readonly bootCount: number;
   readonly peers: { readonly own: HostPort | null };
 }
@@ -277,7 +282,17 @@ export class VmSubsystem {
     if (refusal !== null) return done(failed(refusal));
     if (request.type === 'findWriters')
       runSteps(this.#dependencies.clock, this.writers.finder.answer(request), done);
-    else this.run(procedureFor(request, this.knowledge), done);
+    else this.#serve(request, done);
+  }
+
+  #serve(request: VmRequest & WithCause, done: Completion<unknown>): void {
+    const { vm, cause, type } = request;
+    const kind = EVENT_KIND_BY_REQUEST[type];
+    const forgetCause = kind && cause && this.#dependencies.view.causes.add(kind, vm, cause);
+    this.run(procedureFor(request, this.knowledge), (outcome) => {
+      forgetCause?.();
+      done(outcome);
+    });
   }
 
   #perform(
@@ -410,7 +425,11 @@ export class VmSubsystem {
       const isDomain = spec.kind === 'libvirt';
       // The leader can then place the dead host's next VM while this one boots.
       if (plan.failoverEpoch) onProgress();
-      adoption.adopt({ name: vm, plan, open, isDomain, onStillPreparing: onProgress }, adopted);
+      const cause = causeOfUnaskedBoot(vm, plan, this.knowledge);
+      adoption.adopt(
+        { name: vm, plan, open, isDomain, cause, onStillPreparing: onProgress },
+        adopted,
+      );
     };
     this.#slowProcessTracker.start(vm, spec, adopt, done);
   }
@@ -420,8 +439,11 @@ export class VmSubsystem {
     request: R,
     done: Completion<VmAnswerTo<R>>,
   ): void {
-    if (peer !== this.#dependencies.self) return this.call(peer, request, done);
-    this.run(procedureFor(request, this.knowledge), done as Completion<unknown>);
+    const { self, view } = this.#dependencies;
+    const kind = EVENT_KIND_BY_REQUEST[request.type];
+    const caused = kind ? { ...request, cause: view.causes.of(kind, request.vm) } : request;
+    if (peer === self) this.#serve(caused, done as Completion<unknown>);
+    else this.call<R>(peer, caused, done);
   }
 
   call<R extends VmCallRequest>(

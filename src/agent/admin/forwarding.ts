@@ -2,6 +2,7 @@
  * Lets an operator start and steer a migration through any agent, by passing the request to the
  * agent of its source. Under PBFT no host acts on another's word, so only reads are served there.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { Subject } from 'rxjs';
 import { z } from 'zod';
@@ -20,6 +21,7 @@ import type {
   MigrationStatus,
   Problem,
 } from '../../api.ts';
+import type { Cause } from '../../ports/events.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
@@ -93,13 +95,17 @@ export class MigrationForwarder {
       completeFromPromise(() => this.#serveForwardedRequest(request), done);
   }
 
-  migrate(request: admin.MigrateRequest, operator: string): FollowedMigration {
+  migrate(
+    request: admin.MigrateRequest,
+    operator: string,
+    via: Cause['via'] = 'command',
+  ): FollowedMigration {
     const source = this.#remoteOwnerOfVm(request.guest);
-    if (source === null) return this.#migrateHere(request, operator);
+    if (source === null) return this.#migrateHere(request, operator, via);
     const message = adminMethods.migrate.requestSerialize(request);
     return this.#followRemoteMigration(async () => {
       await this.#checkForSource(source, request, operator);
-      return [source, await this.#call(source, 'migrate', message, operator)];
+      return [source, await this.#call(source, 'migrate', message, operator, via)];
     });
   }
 
@@ -203,9 +209,10 @@ export class MigrationForwarder {
   #migrateHere(
     request: admin.MigrateRequest,
     operator: string,
+    via: Cause['via'],
   ): FollowedMigration & { id: string } {
     const session = this.#node.migrate(request.guest, migrateOptionsFromWire(request));
-    this.#node.placement.attribute(session.id, operator);
+    actorsOf(this.#node).events.causes.attributeMigration(session.id, { via, by: operator });
     return session;
   }
 
@@ -243,13 +250,14 @@ export class MigrationForwarder {
     method: ForwardedMethod,
     request: Buffer,
     operator: string,
+    via: Cause['via'] = 'command',
   ): Promise<Buffer> {
     const node = this.#node;
     // A large cluster opens links on demand, which asking all hosts does.
     const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
     if (!hasLink && method !== 'listGuests') await node.placement.moves();
     const { vms, calls } = actorsOf(node);
-    const forwarded = { type: 'admin', method, message: bounded(request), operator } as const;
+    const forwarded = { type: 'admin', method, message: bounded(request), operator, via } as const;
     return Buffer.from(await calls.begin<Uint8Array>((done) => vms.call(host, forwarded, done)));
   }
 
@@ -264,16 +272,21 @@ export class MigrationForwarder {
       const what = `"${this.#node.id}" takes no requests from other hosts under pbft`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
     }
-    return bounded(await this.#answer(method, Buffer.from(request.message), request.operator));
+    return bounded(await this.#answer(method, Buffer.from(request.message), request));
   }
 
-  async #answer(method: ForwardedMethod, request: Buffer, operator: string): Promise<Uint8Array> {
+  async #answer(
+    method: ForwardedMethod,
+    request: Buffer,
+    { operator, via = 'command' }: ForwardedRequest,
+  ): Promise<Uint8Array> {
     const node = this.#node;
     switch (method) {
       case 'migrate': {
         const session = this.#migrateHere(
           adminMethods.migrate.requestDeserialize(request),
           operator,
+          via,
         );
         return this.#trackMigration(session.id, session);
       }

@@ -1,4 +1,5 @@
 /** What the agent does for each RPC. `service.ts` calls a handler only for an authorized operator. */
+
 import type { X509Certificate } from 'node:crypto';
 import type { ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { Logger } from 'pino';
@@ -22,6 +23,7 @@ import { survivalOfOwnedVms } from '../survival.ts';
 import { vmProblemsOf } from '../vm-problems.ts';
 import { answerBackup, answerRestore } from './backup.ts';
 import { toGrpcFailure } from './error.ts';
+import { listEvents } from './events.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
@@ -158,6 +160,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     stopPlan: ({ id }) => node.placement.stop(id),
     listPlans: () => ({ plans: node.placement.plans() }),
     listMoves: () => node.placement.moves(),
+    listEvents: async (request) => ({ json: JSON.stringify(await listEvents(node, request)) }),
     explainVm: async ({ vm }) => ({ verdicts: await node.placement.explain(vm) }),
     defineVm: ({ vm, specJson }) => node.vms.define(vm, specFromWire(specJson)),
     defineAutostartVm: ({ vm, specJson }) =>

@@ -18,6 +18,7 @@ import { formatAddress } from '../../util/input/address.ts';
 import { shell } from '../../util/shell.ts';
 import { requestLog } from '../log/requests.ts';
 import { toGrpcFailure } from './error.ts';
+import { attributeRequest } from './events.ts';
 import { adminHandlers, type Handler, type HandlerOptions, VM_ACTIONS } from './handlers.ts';
 import { adminMethods, type MethodName } from './methods.ts';
 import { AdminServerCredentials } from './tls.ts';
@@ -75,10 +76,12 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
         VM_ACTIONS[name as MethodName],
         requestStream ? {} : call.request,
       );
+      let endAttribution = (): void => {};
       try {
         const certificate = certificateOf(call);
         const operator = authorize(certificate, options);
         const input = requestStream || responseStream ? call : call.request;
+        endAttribution = attributeRequest(options.node, name as MethodName, input, operator);
         const value = await handle(input, operator, certificate);
         // The handler ends its own stream.
         if (responseStream) return;
@@ -88,6 +91,8 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
         log?.failed(error);
         if (responseStream) call.emit('error', toGrpcFailure(error));
         else reply(toGrpcFailure(error));
+      } finally {
+        endAttribution();
       }
     };
   }

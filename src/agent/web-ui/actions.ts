@@ -69,7 +69,7 @@ export async function performAction(
     case 'move': {
       const { requestSerialize, requestDeserialize } = adminMethods.migrate;
       const request = requestSerialize(migrateRequestToWire(action.vm, { to: action.to }));
-      return untilUnderWay(migrations.migrate(requestDeserialize(request), operator));
+      return untilUnderWay(migrations.migrate(requestDeserialize(request), operator, 'webUi'));
     }
     case 'cancel':
       await migrations.cancel({ migrationId: action.id }, operator);

@@ -7,6 +7,7 @@
  * froze that VM, or through a claim.
  */
 
+import type { EventNote } from '../events.ts';
 import type { BatchCommand, LeaseCommand } from './collections.ts';
 import type { RunReportCommand } from './history.ts';
 import type { RenewCommand } from './host-lease.ts';
@@ -188,7 +189,12 @@ export interface UpgradeCommand {
  * Every command is idempotent: proposed twice, it answers the second time what it answered the first,
  * as long as nothing else happened to the VM.
  */
-export type OwnershipCommand =
+export type OwnershipCommand = PlainCommand & {
+  /** For the cluster's history. It is left out before data format 6. */
+  readonly event?: EventNote;
+};
+
+type PlainCommand =
   | HostCommand
   | EraCommand
   | Attestation
@@ -199,6 +205,8 @@ export type OwnershipCommand =
   | BatchCommand
   | LeaseCommand
   | RenewCommand
+  /** Changes nothing but the history, to which it adds its note. */
+  | { readonly type: 'report'; readonly host: string }
   /**
    * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every
    * unregistered VM.

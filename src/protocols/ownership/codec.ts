@@ -16,6 +16,7 @@ import type {
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
 import { readAttestation, readConsent, writeAttestation, writeConsent } from './era-codec.ts';
+import { readEventNote, writeEventNote } from './event-codec.ts';
 import { readRunReport, writeRunReport } from './history/codec.ts';
 import { readRenewal, writeRenewal } from './host-leases.ts';
 import { readRunEnd, writeRunEnd } from './wanted.ts';
@@ -47,6 +48,7 @@ const COMMAND_TYPES = [
   'waits',
   'leases',
   'renew',
+  'report',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSAL_CODES: readonly OwnershipRefusal[] = [
@@ -76,11 +78,15 @@ const CONSENSUS_ROLES: readonly ConsensusRole[] = ['none', 'learner', 'voter'];
 
 const OWNERSHIP_ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK_ANSWER_BYTE = 255;
+/** In place of a command's type: a note follows, and then the command. */
+const NOTE_BYTE = 254;
 /** Appended to a `prepare` command if the migration copies disks, from data format 3 on. */
 const COPIES_DISKS_FLAG_BYTE = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {
-  const writer = new ByteWriter().byte(COMMAND_TYPES.indexOf(command.type));
+  const writer = new ByteWriter();
+  if (command.event) writeEventNote(writer.byte(NOTE_BYTE), command.event);
+  writer.byte(COMMAND_TYPES.indexOf(command.type));
   switch (command.type) {
     case 'register':
       return writer.name(command.vm).name(command.host).finish();
@@ -106,6 +112,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writer.name(command.host).number(command.bootCount).name(command.nonce).finish();
     case 'join':
     case 'barrier':
+    case 'report':
       return writer.name(command.host).finish();
     case 'locate':
       return writer.name(command.host).name(command.address).finish();
@@ -147,13 +154,16 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
 /** Null for bytes that {@link encodeCommand} never writes. */
 export function decodeCommand(bytes: Uint8Array): OwnershipCommand | null {
   const reader = new ByteReader(bytes);
-  const command = readCommand(reader);
-  return reader.isWhole ? command : null;
+  const firstByte = reader.byte();
+  const note = firstByte === NOTE_BYTE ? readEventNote(reader) : null;
+  const command = readCommand(note ? reader.byte() : firstByte, reader);
+  if (command === null || !reader.isWhole) return null;
+  return note ? { ...command, event: note } : command;
 }
 
-function readCommand(reader: ByteReader): OwnershipCommand | null {
+function readCommand(typeByte: number, reader: ByteReader): OwnershipCommand | null {
   const readName = (): string => reader.name();
-  const type = COMMAND_TYPES[reader.byte()];
+  const type = COMMAND_TYPES[typeByte];
   switch (type) {
     case 'register':
       return { type, vm: readName(), host: readName() };
@@ -183,6 +193,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, host: readName(), bootCount: reader.number(), nonce: readName() };
     case 'join':
     case 'barrier':
+    case 'report':
       return { type, host: readName() };
     case 'locate':
       return { type, host: readName(), address: readName() };

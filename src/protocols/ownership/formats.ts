@@ -33,6 +33,8 @@ export interface DataFormat {
   readonly hasLeases: boolean;
   /** A VM may be claimed once its host's lease has expired. */
   readonly hasHostLeases: boolean;
+  /** The log keeps the cluster's history, and commands may have notes for it. */
+  readonly hasEvents: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
@@ -49,6 +51,7 @@ export const FORMAT_2: DataFormat = {
   vmLimitFactor: 1,
   hasLeases: false,
   hasHostLeases: false,
+  hasEvents: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -88,6 +91,7 @@ export const FORMAT_6: DataFormat = {
   isAutomatic: true,
   snapshotMark: '.v6',
   hasHostLeases: true,
+  hasEvents: true,
 };
 
 export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];

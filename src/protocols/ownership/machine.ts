@@ -14,6 +14,7 @@ import {
 import type { RunStatusCommand } from '../../ports/ownership/wanted.ts';
 import type { Application } from '../consensus/application.ts';
 import { decodeCommand, encodeAnswer } from './codec.ts';
+import type { EventRecorder } from './event-recorder.ts';
 import { FORMAT_5 } from './formats.ts';
 import { applyVmCommand, type VmCommand } from './rules.ts';
 import { readSnapshot, writeSnapshot } from './snapshot.ts';
@@ -63,11 +64,18 @@ export class OwnershipMachine extends ReplicatedState implements Application {
       case 'ran': {
         const refusal = this.histories.recordRun(command);
         this.wantedVmStates.recordRun(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
+        if (refusal === null || refusal === 'full') this.#recorder?.onRan(command.vm);
         return okOrRefusalAnswer(refusal);
       }
       case 'ended':
+        if (this.#trustsHosts || command.host === this.histories.get(command.vm)?.lastOwner)
+          this.#recorder?.onEnded(command);
+        return this.#applyToWantedVmStates(command);
       case 'waits':
         return this.#applyToWantedVmStates(command);
+      case 'report':
+        this.eventRecorder.onReported(command);
+        return okOrRefusalAnswer(null);
       case 'batch':
         this.collections.apply(command);
         return okOrRefusalAnswer(null);
@@ -121,6 +129,14 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     }
   }
 
+  get #recorder(): EventRecorder | null {
+    return this.format.hasEvents ? this.eventRecorder : null;
+  }
+
+  get #trustsHosts(): boolean {
+    return this.eraVoting.era.engine === 'raft';
+  }
+
   #forgetDismissedHosts(): void {
     this.agentStarts.forget((host) => !this.hosts.has(host));
     this.collections.forgetDismissedHosts();
@@ -142,9 +158,8 @@ export class OwnershipMachine extends ReplicatedState implements Application {
   #applyToWantedVmStates(command: RunStatusCommand): OwnershipAnswer {
     if (!this.documents.byKey.has(VM_DEFINITION_PREFIX + command.vm))
       return refusalAnswer('unknownVm');
-    const trustsHosts = this.eraVoting.era.engine === 'raft';
     return okOrRefusalAnswer(
-      this.wantedVmStates.apply(command, this.histories.get(command.vm), trustsHosts),
+      this.wantedVmStates.apply(command, this.histories.get(command.vm), this.#trustsHosts),
     );
   }
 
@@ -165,7 +180,10 @@ export class OwnershipMachine extends ReplicatedState implements Application {
   }
 
   #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
+    const before = command.type === 'put' && this.documents.byKey.get(command.key);
     const refusal = this.documents.apply(command);
+    if (command.type === 'put' && this.documents.byKey.get(command.key) !== before)
+      this.#recorder?.onDocumentChanged(command);
     const wasDocumentDeleted = refusal === null && command.type === 'put' && command.text === null;
     if (wasDocumentDeleted && command.key.startsWith(VM_DEFINITION_PREFIX))
       this.wantedVmStates.forget(command.key.slice(VM_DEFINITION_PREFIX.length));
@@ -177,6 +195,8 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     if (this.hostsUnableToApply(command).length > 0) return refusalAnswer('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.isHostNeededByVm(host));
+    if (command.type === 'dismiss' && this.hosts.list().length < before.length)
+      this.#recorder?.onHostRemoved(command);
     const after = this.hosts.list();
     this.#forgetDismissedHosts();
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
@@ -190,7 +210,10 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     const result = applyVmCommand(before, command, this.vms.highestUnregisteredEpoch + 1);
     if (!result.ok) return { ok: false, code: result.code, vm: before?.state ?? null };
     const { next } = result;
-    if (next === before) return { ok: true, vm: before?.state ?? null };
+    if (next === before) {
+      this.#recorder?.onVmConfirmed(command);
+      return { ok: true, vm: before?.state ?? null };
+    }
     const proofRefusal =
       this.hostLeases.refusalOf(command) ??
       (this.eraVoting.era.engine === 'pbft' ? this.attestations.refusalOf(command) : null);
@@ -202,6 +225,7 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     this.vms.set(command.vm, next);
     const current = next?.state ?? null;
     if (this.format.hasHistories) this.#updateHistory(command, before?.state ?? null, current);
+    this.#recorder?.onVmChanged(command, before?.state ?? null);
     if (current !== before?.state) this.#onOwnershipChange(command.vm, current);
     return { ok: true, vm: current };
   }

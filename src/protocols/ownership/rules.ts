@@ -35,7 +35,16 @@ export type VmCommand = Exclude<
   | Attestation
   | DocumentCommand
   | {
-      readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' | 'leases' | 'renew' | 'ended' | 'waits';
+      readonly type:
+        | 'begin'
+        | 'upgrade'
+        | 'ran'
+        | 'batch'
+        | 'leases'
+        | 'renew'
+        | 'ended'
+        | 'waits'
+        | 'report';
     }
 >;
 

@@ -13,6 +13,8 @@ import { Collections } from './collections/collections.ts';
 import { Leases } from './collections/leases.ts';
 import { Documents } from './documents.ts';
 import { EraVoting } from './era-voting.ts';
+import { EventRecorder } from './event-recorder.ts';
+import { EventTable } from './event-table.ts';
 import { type DataFormat, FORMAT_2 } from './formats.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostLeases } from './host-leases.ts';
@@ -53,6 +55,8 @@ export class ReplicatedState {
   readonly wantedVmStates: WantedVmStates = new WantedVmStates();
   readonly vms: VmTable = new VmTable();
   readonly agentStarts: AgentStarts;
+  readonly events: EventTable = new EventTable();
+  readonly eventRecorder: EventRecorder = new EventRecorder(this);
 
   constructor(options: StateOptions) {
     this.limits = options.limits ?? OWNERSHIP_LIMITS;

@@ -71,6 +71,7 @@ export class FormatUpgrade {
   /** False for a command that the cluster's data format lacks. */
   supportsCommand(command: OwnershipCommand): boolean {
     const { format } = this;
+    if (command.event !== undefined && !format.hasEvents) return false;
     switch (command.type) {
       case 'upgrade':
         return format.hasIdentity;
@@ -85,6 +86,8 @@ export class FormatUpgrade {
         return format.hasWantedStates;
       case 'leases':
         return this.canUse(FORMAT_5);
+      case 'report':
+        return format.hasEvents;
       case 'renew':
         return format.hasHostLeases;
       case 'claim':

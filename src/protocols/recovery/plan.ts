@@ -118,6 +118,8 @@ export function applyForcedRecovery(
   machine.collections.renumberRevisions();
   machine.leases.renumberForRecovery();
   machine.replaceOwners(entries, epoch);
+  if (machine.format.hasEvents)
+    machine.eventRecorder.onForcedRecovery({ atMs: parameters.atMs, reason: parameters.why });
   machine.hosts.restrictVotersTo(voters);
   machine.eraVoting.forceNextEra(parameters.atMs, parameters.why);
   machine.upgrade.replaceClusterId(identity);

@@ -58,7 +58,8 @@ export type AdoptEffect =
   | { readonly type: 'recheck'; readonly wasPrepared: boolean }
   /** The process could not be killed, so this host no longer knows that the VM is off. */
   | { readonly type: 'dropOffRecord' }
-  | { readonly type: 'manage' | 'unregister'; readonly epoch: number }
+  | { readonly type: 'manage'; readonly epoch: number }
+  | { readonly type: 'unregister'; readonly epoch: number; readonly error: DwcpError }
   /** Unregisters `epoch` and registers the VM again, without waiting in between. */
   | { readonly type: 'reregister'; readonly epoch: number }
   | { readonly type: 'finish'; readonly outcome: Outcome<string> };
@@ -265,7 +266,7 @@ export class Adopt {
   #rollBackAndFail(error: DwcpError): Effects {
     const mayBeRunning = this.#adoptedVm.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
     if (!this.#isKnownOff || mayBeRunning) return this.#finish(failed(error));
-    return [{ type: 'unregister', epoch: this.#epoch }, ...this.#finish(failed(error))];
+    return [{ type: 'unregister', epoch: this.#epoch, error }, ...this.#finish(failed(error))];
   }
 
   #finish(outcome: Outcome<string>): Effects {

@@ -3,20 +3,30 @@
  * may end without a quorum, or in a cluster whose data format has no wanted states yet.
  */
 
+import type { EventNote } from '../../../ports/events.ts';
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { isRunEndingKind, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
+import { eventNoteSchema } from '../../events/schemas.ts';
 
 const END_REPORT_KEY_PREFIX = 'lost/';
 
+export interface EndReport extends RunEnd {
+  readonly event?: EventNote;
+}
+
 export class VmEndReports {
   onAdded: (vm: string) => void = () => {};
+  /** When and why a VM has ended, for the cluster's history. */
+  noteOf: (vm: string, ending: RunEnding) => EventNote = () => ({});
+  /** Their reports wait until the hypervisor has told a crash from a shutdown. */
+  readonly vmsBeingExplained: Set<string> = new Set();
   readonly bootId: string;
   readonly #host: string;
   readonly #storage: Storage;
-  readonly #unloggedEndByVm = new Map<string, RunEnd>();
+  readonly #unloggedEndByVm = new Map<string, EndReport>();
 
   constructor(host: string, bootId: string, storage: Storage) {
     this.#host = host;
@@ -24,7 +34,7 @@ export class VmEndReports {
     this.#storage = storage;
   }
 
-  get pending(): ReadonlyMap<string, RunEnd> {
+  get pending(): ReadonlyMap<string, EndReport> {
     return this.#unloggedEndByVm;
   }
 
@@ -32,7 +42,7 @@ export class VmEndReports {
   read(done: () => void): void {
     this.#storage.list(END_REPORT_KEY_PREFIX, (listing) => {
       for (const { key, value } of listing.ok ? listing.value : []) {
-        const stored: Partial<RunEnd> = Object(readJson(value));
+        const stored: Partial<EndReport> = Object(readJson(value));
         // Up to data format 3, only the boot id told whether an agent had seen the VM end.
         const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
         if (typeof epoch !== 'number' || !isRunEndingKind(ending)) continue;
@@ -41,6 +51,7 @@ export class VmEndReports {
           epoch,
           ending,
           bootId,
+          event: eventNoteSchema.safeParse(stored.event).data ?? {},
         });
       }
       done();
@@ -50,7 +61,21 @@ export class VmEndReports {
   /** If the report cannot be stored, it still counts until this agent stops. */
   add(vm: string, epoch: number, ending: RunEnding, done: Completion<void> = () => {}): void {
     const bootId = ending === 'hostDown' ? null : this.bootId;
-    this.#store(vm, { host: this.#host, epoch, ending, bootId }, done);
+    this.#store(
+      vm,
+      { host: this.#host, epoch, ending, bootId, event: this.noteOf(vm, ending) },
+      done,
+    );
+  }
+
+  /** The VM runs on, but the cluster must not restart it. */
+  addRelease(vm: string, epoch: number): void {
+    const event = { ...this.noteOf(vm, 'stopped'), kind: 'release' } as const;
+    this.#store(
+      vm,
+      { host: this.#host, epoch, ending: 'stopped', bootId: this.bootId, event },
+      () => {},
+    );
   }
 
   /** Leaves it to autostart alone to start the VMs that have ended. */
@@ -59,7 +84,7 @@ export class VmEndReports {
       this.#store(vm, { ...end, ending: 'unexplained' }, () => {});
   }
 
-  #store(vm: string, end: RunEnd, done: Completion<void>): void {
+  #store(vm: string, end: EndReport, done: Completion<void>): void {
     if (!supersedesRunEnd(end, this.#unloggedEndByVm.get(vm) ?? null))
       return done(succeeded(undefined));
     this.#unloggedEndByVm.set(vm, end);
@@ -72,7 +97,7 @@ export class VmEndReports {
   }
 
   /** Keeps a later report of the VM. */
-  remove(vm: string, end: RunEnd, done: Completion<void>): void {
+  remove(vm: string, end: EndReport, done: Completion<void>): void {
     if (this.#unloggedEndByVm.get(vm) !== end) return done(succeeded(undefined));
     this.#storage.remove(END_REPORT_KEY_PREFIX + vm, (removed) => {
       if (removed.ok && this.#unloggedEndByVm.get(vm) === end) this.#unloggedEndByVm.delete(vm);

@@ -21,9 +21,12 @@ export function reportExit(
     'If the guest was not shut down on purpose, check its log and the kernel log. See whether it is restarted with: dwcp vm list --all';
   reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
   if (!endReports) return;
+  if (!guest.vmm) return endReports.add(name, epoch, 'crashed');
   // The hypervisor needs a moment to tell. Until then, nothing may restart the VM.
-  endReports.add(name, epoch, guest.vmm ? 'unexplained' : 'crashed');
-  guest.vmm?.hasCrashed((crashCheckOutcome) => {
+  endReports.vmsBeingExplained.add(name);
+  endReports.add(name, epoch, 'unexplained');
+  guest.vmm.hasCrashed((crashCheckOutcome) => {
+    endReports.vmsBeingExplained.delete(name);
     if (crashCheckOutcome.ok && crashCheckOutcome.value !== null)
       endReports.add(name, epoch, crashCheckOutcome.value ? 'crashed' : 'shutDown');
   });

@@ -387,14 +387,17 @@ export class HostDomains {
       onRegistered(succeeded(undefined));
       libvirt.attach(vm, spec.sharedDisks, this.#trackStart(libvirt, vm, spec, opened));
     };
-    adoption.adopt({ name: vm, plan, open, isDomain: true }, (adopted) => {
-      if (!isAllowed) onRegistered(adopted);
-      else if (!adopted.ok)
-        warn(
-          { vm },
-          `a start through libvirt ended before dwcp took over: ${adopted.error.message}`,
-        );
-    });
+    adoption.adopt(
+      { name: vm, plan, open, isDomain: true, cause: { via: 'libvirt' } },
+      (adopted) => {
+        if (!isAllowed) onRegistered(adopted);
+        else if (!adopted.ok)
+          warn(
+            { vm },
+            `a start through libvirt ended before dwcp took over: ${adopted.error.message}`,
+          );
+      },
+    );
   }
 
   /** Marks the domain as starting until it is attached, or certainly off. */

@@ -1,25 +1,51 @@
 /** The source's commands for the replicated log, and the errors for their refusals. */
 
 import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership/types.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
 import type { SourceState } from './state.ts';
 
 export function buildPrepareCommand(state: SourceState): OwnershipCommand {
   const { parameters, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
-  const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
+  const event = { memoryBytes: parameters.memoryBytes };
+  const prepare = {
+    type: 'prepare',
+    vm,
+    epoch: epoch - 1,
+    migrationId,
+    from: self,
+    to,
+    event,
+  } as const;
   // Hosts on the older log format cannot decode `copiesDisks`, so set it only if the cluster has
   // upgraded. `state.history` is null until that upgrade.
   const shouldFlagDiskCopy = (parameters.disks ?? []).length > 0 && state.vmHistory !== null;
   return shouldFlagDiskCopy ? { ...prepare, copiesDisks: true } : prepare;
 }
 
-export function buildAbortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {
+export function buildAbortCommand(
+  state: SourceState,
+  { code, message }: DwcpError,
+): OwnershipCommand {
   const { parameters, self } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
   const reason = message.slice(0, REASON_LENGTH_MAX);
-  return { type: 'abort', vm, epoch: epoch - 1, migrationId, host: self, reason };
+  return {
+    type: 'abort',
+    vm,
+    epoch: epoch - 1,
+    migrationId,
+    host: self,
+    reason,
+    ...ABORT_NOTES[code],
+  };
 }
+
+const ABORT_NOTES: Partial<Record<ErrorCode, Pick<OwnershipCommand, 'event'>>> = {
+  ERR_DWCP_CANCELLED: { event: { result: 'cancelled' } },
+  // A busy destination is asked again.
+  ERR_DWCP_LIMIT: { event: { isSilent: true } },
+};
 
 /** Reasons are short, because every replica keeps them until its log is compacted. */
 const REASON_LENGTH_MAX = 200;

@@ -155,7 +155,14 @@ export class PlanTable {
         const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? goal.maxDowntimeMs ?? 0;
         return {
           from,
-          migration: { ...order, planId, operator, maxDowntimeMs, ...options },
+          migration: {
+            ...order,
+            planId,
+            operator,
+            reason: reasonOf(goal),
+            maxDowntimeMs,
+            ...options,
+          },
         };
       });
     });
@@ -237,4 +244,14 @@ function evictOldestPlans<T>(table: Map<string, T>, isEvictable: (entry: T) => b
     if (table.size <= PLANS_KEPT_MAX) return;
     if (isEvictable(entry)) table.delete(id);
   }
+}
+
+function reasonOf({ type, subject }: PlanGoal): string {
+  const reasons = {
+    evacuate: `draining ${subject}`,
+    restore: `restoring ${subject}`,
+    place: 'placing it on its best host',
+    rebalance: 'rebalancing the cluster',
+  };
+  return reasons[type];
 }
