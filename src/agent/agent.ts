@@ -2,9 +2,9 @@
  * Starts and stops the parts of a host agent: the node, the admin service and the metrics server.
  */
 
-import { actorsByNode } from '../actors/assembly/node-actors.ts';
 import { mkdirSync } from 'node:fs';
 import type { Logger } from 'pino';
+import { actorsByNode } from '../actors/assembly/node-actors.ts';
 import type { DwcpNode } from '../api/node.ts';
 import type { GuestHandle, StartNodeOptions } from '../api.ts';
 import { Credentials } from '../identity/credentials.ts';

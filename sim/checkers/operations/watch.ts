@@ -17,6 +17,7 @@ import { watchFencing } from './fenced-first.ts';
 import { watchFencingEnds } from './fencing-ends.ts';
 import { watchFreezes } from './frozen-first.ts';
 import { HealthyVms } from './healthy-vms.ts';
+import { watchHistory } from './history.ts';
 import { watchHolds } from './holds.ts';
 import { watchHostRules } from './host-rules.ts';
 import { watchImageRecords, watchImageReports } from './images.ts';
@@ -50,6 +51,7 @@ export function watchSite(site: Site): SiteChecks {
     watchFencing,
     watchFencingEnds,
     watchFreezes,
+    watchHistory,
     watchHostRules,
     watchImageRecords,
     watchImageReports,

@@ -123,6 +123,11 @@ export class AppliedLog {
     return copy;
   }
 
+  /** For what must be shown without a quorum. An agent that started without one has applied little. */
+  lastKnownState(): OwnershipMachine {
+    return this.hasCaughtUp ? this.machine : this.stateAtLogEnd();
+  }
+
   /** Expensive: encodes the whole state. */
   stateDigest(digest: SnapshotHasher): StateDigest {
     return { ...this.lastAppliedPoint, digest: digest(this.machine.encode()) };

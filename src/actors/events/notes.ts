@@ -5,6 +5,7 @@ import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { RunEnding } from '../../ports/ownership/wanted.ts';
 import type { BootAction, HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { lastRunEnd } from '../../protocols/vms/restart/wanted.ts';
+import { hideSecrets } from '../definitions/secrets.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import type { Causes, KnownCause } from './causes.ts';
 
@@ -21,7 +22,12 @@ export class EventNotes {
     const note = this.#defaultNoteOf(command);
     if (note === null) return command;
     const atMs = command.event?.atMs || this.#nowMs();
-    return { ...command, event: { ...note, ...command.event, atMs } };
+    const event = { ...note, ...command.event, atMs };
+    // An error may quote a disk's URL.
+    return {
+      ...command,
+      event: event.detail ? { ...event, detail: hideSecrets(event.detail) } : event,
+    };
   }
 
   /** Made when the VM ends, because its report may wait long for a quorum. */

@@ -64,15 +64,14 @@ export async function listEvents(
   const query = { vm: vm || undefined, after, limit: limit || undefined };
   if (waitMs > 0 && events.lastId <= after) await nextEvent(node, Math.min(waitMs, WAIT_MS_MAX));
   const isCurrent = waitMs > 0 ? node.group().leader !== null : await catchUp(node);
-  // An agent that started without a quorum has not applied the end of its log. That end may yet
-  // be replaced, so one who follows must not get it.
-  const state = log.hasCaughtUp || waitMs > 0 ? log.machine : log.stateAtLogEnd();
+  // The end of the log may yet be replaced, so one who follows gets only what is applied.
+  const state = waitMs > 0 ? log.machine : log.lastKnownState();
   const lastId = Math.max(after, state.events.lastId);
   return { events: state.events.list(query), lastId, isKept: state.format.hasEvents, isCurrent };
 }
 
-/** So that the event of a command that has just ended on another host is listed. */
-function catchUp(node: DwcpNode): Promise<boolean> {
+/** So that an answer includes a command that has just ended on another host. False without a quorum. */
+export function catchUp(node: DwcpNode): Promise<boolean> {
   const barrier = { type: 'barrier', host: node.id } as const;
   return new Promise((resolve) =>
     actorsOf(node).ownership.propose([barrier], CATCH_UP_TIMEOUT_MS, ({ ok }) => resolve(ok)),

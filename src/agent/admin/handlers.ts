@@ -16,14 +16,15 @@ import { Resume } from '../../protocols/vms/resume.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { healthOf } from '../health.ts';
-import { clusterVms, collectHostReports } from '../inventory.ts';
+import { type ClusterVm, clusterVms, collectHostReports } from '../inventory.ts';
 import { type RequestLog, requestLog } from '../log/requests.ts';
 import { answerRollout } from '../rollout/wire.ts';
 import { survivalOfOwnedVms } from '../survival.ts';
+import { vmDetails } from '../vm-details.ts';
 import { vmProblemsOf } from '../vm-problems.ts';
 import { answerBackup, answerRestore } from './backup.ts';
 import { toGrpcFailure } from './error.ts';
-import { listEvents } from './events.ts';
+import { catchUp, listEvents } from './events.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
@@ -92,6 +93,12 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       () => migrations.migrate(call.request, operator),
       requestLog(options.logger, VM_ACTIONS.migrate, call.request),
     );
+  const listClusterVms = async (): Promise<readonly ClusterVm[]> => {
+    // In a large cluster, asking for the migrations opens the links that are closed when idle.
+    if (node.peers().length + 1 < node.groupMembers().length) await node.placement.moves();
+    const reports = await collectHostReports(node, (host) => migrations.guestsOf(host));
+    return clusterVms(node, reports);
+  };
   return {
     migrate,
     migrateHeld: migrate,
@@ -165,11 +172,11 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     defineVm: ({ vm, specJson }) => node.vms.define(vm, specFromWire(specJson)),
     defineAutostartVm: ({ vm, specJson }) =>
       node.vms.define(vm, specFromWire(specJson), { autostart: true }),
-    listClusterVms: async () => {
-      // In a large cluster, asking for the migrations opens the links that are closed when idle.
-      if (node.peers().length + 1 < node.groupMembers().length) await node.placement.moves();
-      const reports = await collectHostReports(node, (host) => migrations.guestsOf(host));
-      return { json: JSON.stringify(clusterVms(node, reports)) };
+    listClusterVms: async () => ({ json: JSON.stringify(await listClusterVms()) }),
+    showVm: async ({ vm }) => {
+      const isCurrent = await catchUp(node);
+      const listed = (await listClusterVms()).find(({ name }) => name === vm);
+      return { json: JSON.stringify(vmDetails(node, vm, listed, isCurrent)) };
     },
     setDrained: ({ host, isDrained, goal }) =>
       isDrained

@@ -31,6 +31,7 @@ export function addVmCommands(program: Command): void {
   const vm = program.command('vm').description('define, start, stop, adopt and list VMs');
   vm.addHelpText('after', '\nExample:\n  dwcp vm list --config agent.yaml');
   addListCommand(vm);
+  addShowCommand(vm);
   addLifecycleCommands(vm);
   addAdoptCommand(vm);
   addProtectCommands(vm);
@@ -114,6 +115,19 @@ function addListCommand(vm: Command): void {
     const notes = [...problemLines, ...describeSlowDataPaths(guests)];
     const table = [formatTable(header, rows), ...notes, ...unmanagedLines].join('\n');
     printResult(options, document, withMigrationErrors(table, undecidedMigrations));
+  });
+}
+
+function addShowCommand(vm: Command): void {
+  const command = addCommand(
+    vm,
+    'show <vm>',
+    "show a VM's state, host, disks, networks, last events and definition, on any host",
+    'dwcp vm show web',
+  );
+  addConnectionOptions(command).action(async (name: string, options: ConnectionOptions) => {
+    const { showVm } = await import('../vm-show.ts');
+    await showVm(name, options);
   });
 }
 

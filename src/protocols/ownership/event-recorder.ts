@@ -67,7 +67,7 @@ export class EventRecorder {
           detail: command.reason,
         });
       case 'claim':
-        return this.#onClaimed(command, before?.owner ?? null);
+        if (before?.epoch === command.epoch) this.#onClaimed(command, before.owner);
     }
   }
 
@@ -161,10 +161,7 @@ export class EventRecorder {
       this.#add({ ...note, vm, host, epoch });
   }
 
-  #onClaimed(
-    { vm, host, epoch, operator, event: note }: Command<'claim'>,
-    from: string | null,
-  ): void {
+  #onClaimed({ vm, host, epoch, operator, event: note }: Command<'claim'>, from: string): void {
     const detail = 'another host took the VM over';
     this.#close(vm, { result: 'failed', atMs: note?.atMs ?? 0, detail });
     const kind = isFailoverOperator(operator) ? 'failover' : 'claim';
