@@ -36,8 +36,8 @@ export interface Placement {
    * did not answer.
    */
   moves(): Promise<GroupMoves>;
-  /** Records which operator started a migration from this host, for {@link Placement.moves}. */
-  attribute(migrationId: string, operator: string): void;
+  /** Records which operator started a migration from this host, for the cluster's history. Call it right after `migrate`. */
+  attribute(migrationId: string, operator: string, via?: 'command' | 'webUi' | 'program'): void;
 }
 
 /** Closes hosts for maintenance. The calls reject as `Vms.define` does. */

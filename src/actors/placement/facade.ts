@@ -55,9 +55,9 @@ export function placementFacade(
       const reported = hosts.flatMap((host) => host.moves);
       return { moves: events.moves(reported), silent: unresponsiveHosts };
     },
-    attribute: (migrationId, operator) => {
+    attribute: (migrationId, operator, via = 'program') => {
       const name = validateInput(operatorName, 'the operator', operator);
-      events.causes.attributeMigration(migrationId, { via: 'program', by: name });
+      events.causes.attributeMigration(migrationId, { via, by: name });
     },
     setRules: (vm, submitted) =>
       calls.begin((done) => storeRules(rules, validateGuestName(vm), submitted, done)),

@@ -1,7 +1,7 @@
 /** What a peer may ask about a VM, and what it may answer. */
 
 import { z } from 'zod';
-import { EVENT_CHANNELS, type EventKind } from '../../ports/events.ts';
+import type { EventKind } from '../../ports/events.ts';
 import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import type { AnswerTo } from '../call-wire.ts';
@@ -39,7 +39,7 @@ const forwardedRequestSchema = z.object({
   message: forwardedMessageSchema,
   operator: operatorName,
   /** Absent from 0.3.0. */
-  via: z.enum(EVENT_CHANNELS).optional().catch(undefined),
+  via: z.enum(['command', 'webUi']).optional().catch(undefined),
 });
 
 const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [

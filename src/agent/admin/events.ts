@@ -1,6 +1,6 @@
 /** The handler of `dwcp events`, and who is recorded as the cause of each request's events. */
 import type { admin } from '#wire';
-import { actorsOf } from '../../actors/assembly/node-actors.ts';
+import { actorsByNode, actorsOf } from '../../actors/assembly/node-actors.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { ClusterEvent, EventKind } from '../../ports/events.ts';
 import type { MethodName } from './methods.ts';
@@ -48,11 +48,12 @@ export function attributeRequest(
   operator: string,
 ): () => void {
   const subject = request.vm ?? request.guest ?? request.name ?? request.key ?? request.host ?? '';
+  const causes = actorsByNode.get(node)?.events.causes;
   const ends = (EVENT_KINDS_BY_METHOD[method] ?? []).map((kind) =>
-    actorsOf(node).events.causes.add(kind, subject, { via: 'command', by: operator }),
+    causes?.add(kind, subject, { via: 'command', by: operator }),
   );
   return () => {
-    for (const end of ends) end();
+    for (const end of ends) end?.();
   };
 }
 

@@ -21,7 +21,6 @@ import type {
   MigrationStatus,
   Problem,
 } from '../../api.ts';
-import type { Cause } from '../../ports/events.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
@@ -79,6 +78,7 @@ const methodSchema = z.enum(FORWARDED_METHODS);
 const REMOTE_PROGRESS_POLL_INTERVAL_MS = 200;
 const FOLLOWED_MIGRATIONS_MAX = 256;
 
+type RequestChannel = NonNullable<ForwardedRequest['via']>;
 type MigrationEvent = Encodable<admin.MigrateEvent>;
 
 /** An operator's requests about migrations. Each runs here or on the migration's source. */
@@ -98,7 +98,7 @@ export class MigrationForwarder {
   migrate(
     request: admin.MigrateRequest,
     operator: string,
-    via: Cause['via'] = 'command',
+    via: RequestChannel = 'command',
   ): FollowedMigration {
     const source = this.#remoteOwnerOfVm(request.guest);
     if (source === null) return this.#migrateHere(request, operator, via);
@@ -209,10 +209,10 @@ export class MigrationForwarder {
   #migrateHere(
     request: admin.MigrateRequest,
     operator: string,
-    via: Cause['via'],
+    via: RequestChannel,
   ): FollowedMigration & { id: string } {
     const session = this.#node.migrate(request.guest, migrateOptionsFromWire(request));
-    actorsOf(this.#node).events.causes.attributeMigration(session.id, { via, by: operator });
+    this.#node.placement.attribute(session.id, operator, via);
     return session;
   }
 
@@ -250,7 +250,7 @@ export class MigrationForwarder {
     method: ForwardedMethod,
     request: Buffer,
     operator: string,
-    via: Cause['via'] = 'command',
+    via: RequestChannel = 'command',
   ): Promise<Buffer> {
     const node = this.#node;
     // A large cluster opens links on demand, which asking all hosts does.
