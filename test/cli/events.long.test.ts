@@ -23,7 +23,7 @@ test('the history tells why a VM is where it is, on any host and after every age
   t.after(() => follower.stop());
 
   await run('a', 'vm define VM --memory-guest 4MiB');
-  await run('c', 'vm start VM --host a');
+  await run('c', 'vm start VM --on a');
   await run('b', 'migrate VM --to b');
   await settled(cluster);
   await cluster.crash('c');
@@ -33,7 +33,7 @@ test('the history tells why a VM is where it is, on any host and after every age
   await settled(cluster);
   await run('c', 'vm stop VM --force');
   assert.match(await run('b', 'vm show VM'), /stopped\n +stopped on a by c\nhost +none; last on a/);
-  await run('b', 'vm start VM --host a');
+  await run('b', 'vm start VM --on a');
   await until(async () => /started on a +b\n$/.test(await run('a', 'events VM -n 1')), 'the start');
   await cluster.crash('a');
   await until(

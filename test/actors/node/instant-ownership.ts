@@ -71,7 +71,7 @@ export class InstantOwnership {
   }
 
   /** Applies a command that no running host proposed, such as one from before a restart. */
-  apply(command: OwnershipCommand): OwnershipAnswer {
+  apply({ event: _, ...command }: OwnershipCommand): OwnershipAnswer {
     this.#applied += 1;
     const answer = decodeAnswer(this.#machine.execute(encodeCommand(command)));
     assert(answer !== null, 'an answer can be read');
