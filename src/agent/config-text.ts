@@ -50,17 +50,23 @@ const REPEATABLE_SECTIONS = ['log', 'libvirt', 'qemu'];
 
 /** Parses YAML, in which a later section of a repeatable name overrides single keys of the first. */
 export function parseConfigYaml(text: string): unknown {
-  const document = parseDocument(text, {
+  const document = parseDocument(text.replace(/\r\n?/g, '\n'), {
     uniqueKeys: (one, other) =>
       isScalar(one) &&
       isScalar(other) &&
       one.source === other.source &&
       !REPEATABLE_SECTIONS.includes(`${one}`),
   });
-  if (document.errors.length > 0) throw document.errors[0];
+  if (document.errors.length > 0) throw noBreakSpaceError(text) ?? document.errors[0];
   refuseRecursiveAlias(document);
   if (document.contents instanceof YAMLMap) mergeRepeatedSections(document.contents);
   return document.toJS();
+}
+
+/** Text that was copied from a web page has these, and the parser then blames something else. */
+function noBreakSpaceError(text: string): Error | null {
+  const index = text.split('\n').findIndex((line) => /^[^#'"]*\u00a0/.test(line));
+  return index < 0 ? null : new Error(`line ${index + 1} has a no-break space instead of a space`);
 }
 
 function refuseRecursiveAlias(document: Document): void {

@@ -105,7 +105,7 @@ function readYaml(text: string, source: string): unknown {
   try {
     return parseConfigYaml(text);
   } catch (cause) {
-    const [reason] = (cause as Error).message.split('\n');
+    const [reason] = (cause as Error).message.split(/:?\n/);
     throw new DwcpError('ERR_DWCP_CONFIG', `${source}: not YAML: ${reason}`, {
       hint: 'Fix the syntax, then run "dwcp config check".',
       cause,

@@ -60,7 +60,7 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
       (cert ?? key ?? ca) === undefined
-        ? `this host is not set up: ${DEFAULT_CONFIG_FILE} does not exist`
+        ? `this host is not set up: cannot find ${DEFAULT_CONFIG_FILE}`
         : '--cert, --key and --ca must be given together',
       {
         hint: 'Create a cluster with "dwcp init", or enter one with "dwcp join". If the configuration is elsewhere, pass --config FILE or set DWCP_CONFIG. For a remote agent, pass --agent, --cert, --key and --ca.',

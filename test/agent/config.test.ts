@@ -139,6 +139,8 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [MINIMAL.replace('dataDir: ./data', ''), /dataDir is missing/, /dataDir must be the path of a/],
     ['- a', /must be a map/, /agent\.example\.yaml/],
     ['labels: &x { a: *x }', /the alias \*x is inside the value/, /Fix the syntax/],
+    ['id: a\nlisten:\u00a0x\ndataDir: d', /line 2 has a no-break space/, /Fix the syntax/],
+    ['# old line ends\rid: [', /not YAML: .* line 2/, /Fix the syntax/],
     ['{', /not YAML/, /Fix the syntax/],
   ] as const;
   for (const [text, message, hint] of cases) {
