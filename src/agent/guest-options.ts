@@ -1,9 +1,13 @@
 /** Validates the VM options that arrive through the admin service, before anything is started. */
 
 import { z } from 'zod';
+import { writableImagesOf } from '../actors/definitions/definition.ts';
 import type { GuestHandle, QemuBinary } from '../api.ts';
 import type { memoryGuest } from '../hypervisors/memory/handle.ts';
 import type { qemuGuest } from '../hypervisors/qemu/driver/handle.ts';
+import { commandLine } from '../hypervisors/process/find.ts';
+import { filePathOfImageName } from '../protocols/vmm/disks/image-names.ts';
+import { isDeclaredShared } from '../protocols/volumes/declared.ts';
 import { DwcpError } from '../util/errors.ts';
 import { validateInput } from '../util/input/validate.ts';
 
@@ -57,6 +61,22 @@ export function makeGuest(
         hint: 'Use the kind qemu (a QEMU VM) or memory (a test process that stands in for a VM).',
       });
   }
+}
+
+/** The QEMU's writable images in these directories join the shared disks of its options. */
+export async function withSharedDirectories(
+  make: (optionsJson: string) => GuestHandle,
+  optionsJson: string,
+  directories: readonly string[],
+): Promise<GuestHandle> {
+  const handle = make(optionsJson);
+  const qemu = directories.length === 0 ? undefined : await handle.describeQemu?.();
+  if (qemu === undefined) return handle;
+  const args = 'args' in qemu ? qemu.args : qemu.pid === null ? [] : commandLine(qemu.pid);
+  const files = writableImagesOf(args).map(filePathOfImageName);
+  const added = files.filter((file) => isDeclaredShared(file, directories));
+  const sharedDisks = [...new Set([...qemu.sharedDisks, ...added])];
+  return make(JSON.stringify({ ...parseOptions(optionsJson), sharedDisks }));
 }
 
 function parseOptions(json: string): object {

@@ -1,5 +1,5 @@
 /** `dwcp config get`, `set` and `unset`. */
-import type { Setting } from '../ports/settings.ts';
+import type { Setting, SettingValue } from '../ports/settings.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { formatTable, printResult } from './output.ts';
 
@@ -16,7 +16,7 @@ export async function getSettings(
   const settings: readonly Setting[] = JSON.parse(json);
   const rows = settings.map(({ key, value, source }) => [
     key,
-    String(value),
+    formatSetting(value),
     source === 'host' ? "this host's file" : source,
   ]);
   const lines = [formatTable(['SETTING', 'VALUE', 'FROM'], rows), ...describeOverrides(settings)];
@@ -35,7 +35,7 @@ export async function changeSetting(
       : client.call('setSetting', { key, value }),
   );
   const setting: Setting = JSON.parse(json);
-  const text = `${key} is ${setting.clusterValue} in the cluster${value === null ? ', the default' : ''}`;
+  const text = `${key} is ${formatSetting(setting.clusterValue)} in the cluster${value === null ? ', the default' : ''}`;
   printResult(options, setting, [text, ...describeOverrides([setting])].join('\n'));
 }
 
@@ -49,4 +49,8 @@ export function describeOverrides(settings: readonly Setting[]): readonly string
     ];
     return `${key} (${clusterValue}) is overridden in the file of ${hosts.join(', ')}`;
   });
+}
+
+function formatSetting(value: SettingValue): string {
+  return value === '' ? 'empty' : String(value);
 }

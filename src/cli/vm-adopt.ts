@@ -29,7 +29,7 @@ export function addAdoptCommand(vm: Command): void {
     vm,
     'adopt [vm]',
     'start managing a libvirt domain, or a QEMU that is already running on this host',
-    'dwcp vm adopt --libvirt --all --shared-disk /srv/nfs',
+    'dwcp vm adopt --libvirt --all',
   )
     .option('--qmp <path>', "the QEMU's QMP Unix socket; no other client may be connected")
     .addOption(
@@ -40,7 +40,7 @@ export function addAdoptCommand(vm: Command): void {
     )
     .option(
       '--shared-disk <path...>',
-      'a writable disk that every host sees, which migrations do not copy; for domains also a directory',
+      'a writable disk that every host sees, besides those below storage.shared; for domains also a directory',
     )
     .addOption(libvirtOnlyOption('--autostart', 'start the domain again after its host reboots'))
     .addOption(

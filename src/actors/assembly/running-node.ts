@@ -41,7 +41,6 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
-import { leftoverWarnings } from '../../protocols/vms/domains/unmanaged.ts';
 import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import { refuseIfProtectionIsLost } from '../../protocols/vms/protection/cluster-changes.ts';
 import {
@@ -277,7 +276,7 @@ export class RunningNode implements DwcpNode {
       ...view.fenceWarningByHost.values(),
       ...fenceCoverageWarnings(this.groupMembers(), this.#node.log.machine),
       ...this.#node.settings.warnings(),
-      ...leftoverWarnings(vms.unmanagedDomains()),
+      ...vms.unmanagedDomains.warnings(),
       ...unfinishedStopWarnings(vms.knowledge),
       ...(this.#node.volumes?.warnings() ?? []),
       ...this.#dependencies.embedder.warnings(),

@@ -48,7 +48,7 @@ export function vmsFacade(
 export function domainsFacade(vms: VmSubsystem, calls: PendingCalls): Domains {
   const { domains, listings } = vms;
   return {
-    unmanaged: () => vms.unmanagedDomains(),
+    unmanaged: () => vms.unmanagedDomains.list(),
     local: (which = 'all') => calls.begin((done) => domains.names(which, done)),
     list: () => toPromise((done) => listings.domains(done)),
     summaries: () => toPromise((done) => listings.domainSummaries(done)),

@@ -4,7 +4,6 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
-import type { UnmanagedDomain } from '../../ports/domains.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
@@ -213,8 +212,8 @@ export class VmSubsystem {
     host.spawn(domainDiscoveryActor({ ...watching, core: this.#discovery }));
   }
 
-  unmanagedDomains(): readonly UnmanagedDomain[] {
-    return new UnmanagedDomains(this.knowledge, this.#discovery.report).list();
+  get unmanagedDomains(): UnmanagedDomains {
+    return new UnmanagedDomains(this.knowledge, this.#discovery.report);
   }
 
   run<T>(core: VmProcedureCore<T>, done: Completion<T>): void {

@@ -12,9 +12,11 @@ import { libvirtGuest } from '../../hypervisors/libvirt/libvirt-guest.ts';
 import type { Credentials } from '../../identity/credentials.ts';
 import { bestTrackingBackend } from '../../native.ts';
 import type { VmPlace } from '../../ports/vms.ts';
+import { splitDirectories } from '../../protocols/settings/table.ts';
 import { Resume } from '../../protocols/vms/resume.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { withSharedDirectories } from '../guest-options.ts';
 import { healthOf } from '../health.ts';
 import { type ClusterVm, clusterVms, collectHostReports } from '../inventory.ts';
 import { type RequestLog, requestLog } from '../log/requests.ts';
@@ -153,7 +155,13 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     joinGroup: async ({ host, port }) => membersToWire(await node.joinGroup({ host, port })),
     changeGroup: async (request) => membersToWire(await node.changeGroup(changeFromWire(request))),
     startGuest: async (request) => {
-      const handle = options.makeGuest(request.kind, request.name, request.optionsJson);
+      const make = (json: string) => options.makeGuest(request.kind, request.name, json);
+      const shared = node.settings.list().find(({ key }) => key === 'storage.shared');
+      const handle = await withSharedDirectories(
+        make,
+        request.optionsJson,
+        splitDirectories(`${shared?.value ?? ''}`),
+      );
       return guestStatusOf(node, await node.adopt(handle));
     },
     releaseGuest: (request) => node.release(request.guest),

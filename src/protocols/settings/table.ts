@@ -30,17 +30,15 @@ const SHARED_DIRECTORIES_MAX = 16;
 /** Absolute, below the root, and without `.` or `..` as a part. */
 const DIRECTORY_PATTERN = /^(?=.{2,255}$)(?:\/(?!\.{1,2}(?:\/|$))[^/\p{Cc}]+)+$/u;
 
-const splitList = (text: string): string[] => text.split(',').flatMap((each) => each.trim() || []);
-
 const directoryList = z
   .string(
     `up to ${SHARED_DIRECTORIES_MAX} full paths with commas between them, such as /srv/nfs,/dev/san`,
   )
   .overwrite((text) =>
-    [...new Set(splitList(text).map((each) => each.replace(/(?<=.)\/+$/, '')))].join(),
+    [...new Set(splitDirectories(text).map((each) => each.replace(/(?<=.)\/+$/, '')))].join(),
   )
   .refine((text) => {
-    const paths = splitList(text);
+    const paths = splitDirectories(text);
     return (
       paths.length <= SHARED_DIRECTORIES_MAX && paths.every((each) => DIRECTORY_PATTERN.test(each))
     );
@@ -162,8 +160,12 @@ export function shortestLeaseMs(electionMs: number): number {
   return 5 * electionMs;
 }
 
+export function splitDirectories(text: string): readonly string[] {
+  return text.split(',').flatMap((each) => each.trim() || []);
+}
+
 export function sharedDirectoriesOf(settings: SettingValues): readonly string[] {
-  return splitList(settings['storage.shared']);
+  return splitDirectories(settings['storage.shared']);
 }
 
 export function isSettingKey(key: string): key is SettingKey {

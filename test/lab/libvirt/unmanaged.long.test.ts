@@ -37,7 +37,7 @@ test("an installer's boot is adopted with its console, and so is a clone", async
   await makeImage(a, image);
   await a.run('truncate', '-s', '1M', `${lab.shared}/installer.iso`);
   await a.run(
-    ...['virt-install', '--name', 'web 1', '--memory', '128', '--osinfo', 'debian11'],
+    ...['virt-install', '--name', 'web', '--memory', '128', '--osinfo', 'debian11'],
     ...[
       '--cdrom',
       `${lab.shared}/installer.iso`,
@@ -48,22 +48,22 @@ test("an installer's boot is adopted with its console, and so is a clone", async
       '--noautoconsole',
     ],
   );
-  await untilAdopted('web 1');
-  await until(async () => (await vmOf('web 1'))?.consoles, 'its console is known');
-  assert.match(await lab.dwcp('a', 'vm', 'list'), /web 1 .* vnc:\/\/127.0.0.1:5900/);
+  await untilAdopted('web');
+  await until(async () => (await vmOf('web'))?.consoles, 'its console is known');
+  assert.match(await lab.dwcp('a', 'vm', 'list'), /web .* vnc:\/\/127.0.0.1:5900/);
   // virt-install does this when the installer has ended.
-  await a.run('virsh', 'destroy', 'web 1');
-  await a.run('virsh', 'start', 'web 1');
+  await a.run('virsh', 'destroy', 'web');
+  await a.run('virsh', 'start', 'web');
   await keepsWriting(a, image);
-  await lab.client('c').stopVm('web 1', true);
-  await a.run('virt-clone', '--original', 'web 1', '--name', 'clone', '--auto-clone');
+  await lab.client('c').stopVm('web', true);
+  await a.run('virt-clone', '--original', 'web', '--name', 'clone', '--auto-clone');
   assert.equal((await untilAdopted('clone')).lastHost, 'a');
 });
 
 test('a definition with a snapshot stays behind, and is reported until it is removed', async () => {
   await lab.host('a').virsh('snapshot-create-as', 'clone', 'first');
   await lab.client('c').startVm('clone', 'b');
-  const { reason } = await untilListed('clone', /snapshots/);
+  const { reason } = await untilListed('clone', /with 1 snapshots/);
   assert.match(await lab.dwcp('c', 'status'), /libvirt on a still has an old copy of "clone"/);
   assert.match(await lab.dwcp('c', 'vm', 'list'), /clone +off, left behind +a /);
   await lab.host('a').sh(reason.slice(reason.indexOf('virsh undefine')));

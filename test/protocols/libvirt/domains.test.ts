@@ -117,8 +117,9 @@ test('adopting a running domain blocks its start on every host, then registers i
   ]);
   assert.deepEqual(adopt(surveyed({ a: [] })), ['ERR_DWCP_PEER_UNREACHABLE']);
   for (const copy of [{ isActive: true }, { isSaved: true }]) {
-    const guard = new GuardDomain({ type: 'guard', vm: 'd', uuid, adopter: 'b' }, known);
-    assert.equal(steps(guard, BEGIN, DONE, read(copy))[2], 'ERR_DWCP_GUEST_STATE');
+    const guard = () => new GuardDomain({ type: 'guard', vm: 'd', uuid, adopter: 'b' }, known);
+    assert.deepEqual(steps(guard(), BEGIN, read(copy)), ['readDomain', 'ERR_DWCP_GUEST_STATE']);
+    assert.equal(steps(guard(), BEGIN, read(), DONE, read(copy))[3], 'ERR_DWCP_GUEST_STATE');
   }
 });
 
@@ -130,7 +131,9 @@ test('an adoption is refused while another host has a copy of the domain that ma
     steps(adopt, BEGIN, DONE, here);
     const [asked] = adopt.step(surveyed({ a: [], b: [] }));
     assert.ok(asked?.type === 'askAll' && asked.request.type === 'guard');
-    return steps(new GuardDomain(asked.request, { ...known, self: 'b' }), BEGIN, DONE, there)[2];
+    const guard = new GuardDomain(asked.request, { ...known, self: 'b' });
+    const first = steps(guard, BEGIN, there)[1];
+    return first === 'guardDomain' ? steps(guard, DONE, there)[1] : first;
   };
   const [refused, edited, local] = ['ERR_DWCP_GUEST_STATE', xmlOf(TPM), { sharedDisks: [] }];
   assert.equal(answer({}, read(), read()), 'ok');

@@ -88,14 +88,25 @@ class DiscoveryActor {
       return context.effect(() =>
         warn({ vm: name, hint: effect.error.hint }, effect.error.message),
       );
-    const procedure =
-      effect.type === 'adopt'
-        ? new AdoptDomain({ name, isAutomatic: true }, knowledge)
-        : new ReconcileDomain(name, knowledge);
     const done = context.completion<void>((outcome) => {
       return { type: 'ended', key: effect.key, outcome };
     });
-    context.effect(() => run(procedure, done));
+    if (effect.type === 'adopt') context.effect(() => this.#adopt(name, done));
+    else context.effect(() => run(new ReconcileDomain(name, knowledge), done));
+  }
+
+  /** No operator waits for the answer, so the journal gets the warning of `dwcp vm adopt`. */
+  #adopt(name: string, done: Completion<void>): void {
+    const { knowledge, domains, run, warn } = this.#dependencies;
+    run(new AdoptDomain({ name, isAutomatic: true }, knowledge), (adopted) => {
+      const objection = adopted.ok ? domains.objectionTo(name) : null;
+      if (objection !== null)
+        warn(
+          { vm: name, hint: objection.hint },
+          `other hosts will refuse it: ${objection.message}`,
+        );
+      done(adopted);
+    });
   }
 
   /** A write that fails is repeated after the next listing. */

@@ -36,7 +36,7 @@ interface Candidate {
  */
 const SETTLE_US = 1_500_000;
 const RETRY_US = 5_000_000;
-/** An attempt that got as far as the hooks keeps other hosts from starting the domain for a minute. */
+/** Each refusal costs entries in the log, and an adoption keeps `virsh migrate` out for a minute. */
 const REFUSAL_BACKOFF_FACTOR = 4;
 const RETRY_US_MAX = 3_600_000_000;
 /** These pass without any change to the domain. */
@@ -107,14 +107,15 @@ export class DomainDiscovery {
     const candidate = this.#candidates.get(key);
     if (candidate === undefined) return [];
     const error = outcome.ok ? null : outcome.error;
-    const isPassing = error === null || PASSING_CODES.includes(error.code);
-    const isNews = !isPassing && error.message !== candidate.failure?.message;
-    const isRefusal = !isPassing && candidate.task === 'adopt';
-    const delayUs = RETRY_US * REFUSAL_BACKOFF_FACTOR ** (isRefusal ? candidate.refusalCount++ : 0);
+    const isRefused = error !== null && !PASSING_CODES.includes(error.code);
+    const delayUs = RETRY_US * REFUSAL_BACKOFF_FACTOR ** (isRefused ? candidate.refusalCount++ : 0);
     candidate.nextAttemptAtUs = nowUs + Math.min(delayUs, RETRY_US_MAX);
     candidate.failure = error;
     if (candidate.progress === 'new') candidate.progress = 'tried';
-    return isNews ? [{ type: 'warn', name: candidate.listed.name, error }] : [];
+    // The first attempt may have met a domain that was just being killed.
+    return isRefused && candidate.refusalCount === 2
+      ? [{ type: 'warn', name: candidate.listed.name, error }]
+      : [];
   }
 
   #beginDueTasks(nowUs: number): DiscoveryEffect[] {

@@ -17,10 +17,11 @@ import {
 } from '../procedure.ts';
 
 type GuardRequest = Extract<VmRequest, { readonly type: 'guard' }>;
-type Phase = 'guarding' | 'reading';
+type Phase = 'checking' | 'guarding' | 'reading';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
-  new: ['guarding'],
+  new: ['checking', 'guarding'],
+  checking: ['guarding', 'ended'],
   guarding: ['reading', 'ended'],
   reading: ['ended'],
   ended: [],
@@ -36,12 +37,16 @@ export class GuardDomain extends Procedure<Phase, void> {
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
     const { uuid, adopter } = this.#request;
-    if (phase === 'new') return this.enter('guarding', { type: 'guardDomain', uuid, adopter });
-    if (adopter === this.knowledge.self) return this.succeed();
+    const guard = { type: 'guardDomain', uuid, adopter } as const;
+    if (adopter === this.knowledge.self)
+      return phase === 'new' ? this.enter('guarding', guard) : this.succeed();
+    // It also looks before it guards, so that a refused adoption leaves its copy free to start.
+    if (phase === 'new') return this.enter('checking', { type: 'readDomain' });
     if (phase === 'guarding') return this.enter('reading', { type: 'readDomain' });
     assert(input.type === 'domainRead', 'a read is answered with the domain');
     const refusal = input.domain && this.#refusalFor(input.domain);
-    return refusal ? this.fail(refusal) : this.succeed();
+    if (refusal) return this.fail(refusal);
+    return phase === 'checking' ? this.enter('guarding', guard) : this.succeed();
   }
 
   #refusalFor(local: LocalDomain): DwcpError | null {

@@ -12,8 +12,8 @@ interface LocatedDomain extends ReportedDomain {
 export class UnmanagedDomains {
   readonly #knowledge: HostKnowledge;
   readonly #all: readonly LocatedDomain[];
-  readonly #byName = new Map<string, LocatedDomain[]>();
-  readonly #byUuid = new Map<string, LocatedDomain[]>();
+  /** By name and by UUID. Only built when needed, because a cluster may have thousands. */
+  #index: Map<string, LocatedDomain[]> | null = null;
 
   /** `ownDomains` replace this host's report in the log, which lags. */
   constructor(knowledge: HostKnowledge, ownDomains: readonly ReportedDomain[]) {
@@ -25,10 +25,6 @@ export class UnmanagedDomains {
         .filter(({ host }) => host !== knowledge.self && trustsPeers(knowledge))
         .flatMap(({ host }) => knowledge.domains.reportOf(host).map((each) => ({ ...each, host }))),
     ];
-    for (const domain of this.#all) {
-      this.#byName.set(domain.name, [...(this.#byName.get(domain.name) ?? []), domain]);
-      this.#byUuid.set(domain.uuid, [...(this.#byUuid.get(domain.uuid) ?? []), domain]);
-    }
   }
 
   /** By host, and leaves out what the log has overtaken since its report. */
@@ -48,6 +44,16 @@ export class UnmanagedDomains {
     });
   }
 
+  /** One line for each host that has definitions which stayed behind. */
+  warnings(): readonly string[] {
+    const leftovers = this.#all.filter(({ isLeftover }) => isLeftover);
+    return [...new Set(leftovers.map(({ host }) => host))].map((host) => {
+      const [first, ...others] = leftovers.filter((each) => each.host === host);
+      const more = others.length === 0 ? '' : ` and ${others.length} more`;
+      return `libvirt on ${host} still has an old copy of "${first?.name}"${more}; see: dwcp vm list --unmanaged`;
+    });
+  }
+
   /** Why `libvirt.adopt` does not try the domain now, or null. */
   obstacleOf(domain: ReportedDomain, host: string): string | null {
     return this.#lastingObstacleOf(domain, host) ?? this.#clusterObstacle();
@@ -55,7 +61,8 @@ export class UnmanagedDomains {
 
   /** The domains of other hosts that have the same name or UUID. */
   rivalsOf({ name, uuid }: ReportedDomain, host: string): readonly LocatedDomain[] {
-    const all = new Set([...(this.#byName.get(name) ?? []), ...(this.#byUuid.get(uuid) ?? [])]);
+    this.#index ??= indexByNameAndUuid(this.#all);
+    const all = new Set([...(this.#index.get(name) ?? []), ...(this.#index.get(uuid) ?? [])]);
     return [...all].filter((each) => each.host !== host);
   }
 
@@ -108,18 +115,17 @@ export function hasPartIn(host: string, vm: string, { domains, log }: HostKnowle
   return [home, entry?.owner, entry?.migration?.to].includes(host);
 }
 
-/** One line for each host. */
-export function leftoverWarnings(domains: readonly UnmanagedDomain[]): readonly string[] {
-  const leftovers = domains.filter(({ isLeftover }) => isLeftover);
-  return [...new Set(leftovers.map(({ host }) => host))].map((host) => {
-    const [first, ...others] = leftovers.filter((each) => each.host === host);
-    const more = others.length === 0 ? '' : ` and ${others.length} more`;
-    return `libvirt on ${host} still has an old copy of "${first?.name}"${more}; see: dwcp vm list --unmanaged`;
-  });
+function indexByNameAndUuid(domains: readonly LocatedDomain[]): Map<string, LocatedDomain[]> {
+  const index = new Map<string, LocatedDomain[]>();
+  for (const domain of domains)
+    for (const key of [domain.name, domain.uuid])
+      index.set(key, [...(index.get(key) ?? []), domain]);
+  return index;
 }
 
 function describeLeftover({ name, host, state, failure }: LocatedDomain, vm: string): string {
   if (state !== 'off') return failure ?? `it is a second copy of "${vm}"`;
+  if (failure === undefined) return `it stays until it is certain where "${vm}" last ran`;
   const remove = shell`virsh undefine ${name} --keep-nvram --keep-tpm --snapshots-metadata --checkpoints-metadata`;
-  return `it is an old definition of "${vm}", whose edits are ignored. It stays, because ${failure ?? 'dwcp cannot tell where the VM last ran'}. To remove it, run on ${host}: ${remove}`;
+  return `it is an old definition of "${vm}", so edits are ignored: ${failure}. To drop it with its list of snapshots, run on ${host}: ${remove}`;
 }

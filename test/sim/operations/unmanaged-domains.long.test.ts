@@ -35,7 +35,7 @@ class Scene {
 
   /** As the first host lists them. */
   get unmanaged(): string {
-    const domains = this.vms.unmanagedDomains();
+    const domains = this.vms.unmanagedDomains.list();
     return domains.map(({ name, host, reason }) => `${name} on ${host}: ${reason}`).join('\n');
   }
 }
@@ -134,5 +134,35 @@ it('managed domains follow storage.shared, and keep what was declared for them a
     yield* op.run(host, { type: 'adoptDomain', options: { name: 'db', sharedDisks: ['/shared'] } });
     assert.deepEqual(yield* sharedDisksAfter('/shared,/nfs'), ['/shared', '/nfs']);
     assert.deepEqual(yield* sharedDisksAfter(null), ['/shared']);
+  });
+});
+
+it('under random outages every new domain ends up adopted and on one host, except the released ones', () => {
+  play(function* (scene) {
+    const { op } = scene;
+    const { hosts } = op.site.world;
+    const hostsWith = (name: string) => hosts.filter((host) => scene.libvirt(host).domain(name));
+    const names = Array.from({ length: 8 }, (_, serial) => `new${serial}`);
+    const outcomes = new Map<string, boolean>();
+    for (const [serial, name] of names.entries()) {
+      for (let copies = op.chance(30) ? 2 : 1; copies > 0; copies--)
+        scene.libvirt(op.pick(hosts) ?? assert.fail()).define(xmlOf(name, serial));
+      yield* op.sleep(1, 4.2);
+      const victim = op.pick(hosts) ?? assert.fail();
+      if (op.chance(30)) op.site.machine(victim).stopAgent(op.drawUs(0, 2));
+      if (op.chance(25)) op.site.libvirt?.killDaemon(victim, op.drawUs(0, 2));
+      const vm = op.pick(names.slice(0, serial).filter((each) => !outcomes.has(each)));
+      const at = op.agents.find((host) => vm && hostsWith(vm).includes(host));
+      if (vm && at && op.chance(50))
+        outcomes.set(vm, (yield* op.run(at, { type: 'release', vm })).ok);
+    }
+    yield* op.sleep(15);
+    for (const name of names) {
+      assert.notEqual(hostsWith(name).length, 0, `${name} is not lost`);
+      // A release that failed may have taken effect.
+      if (outcomes.get(name) === false) continue;
+      assert.equal(scene.vms.knowledge.isDefined(name), !outcomes.has(name), scene.unmanaged);
+      if (!outcomes.has(name)) assert.equal(hostsWith(name).length, 1, name);
+    }
   });
 });
