@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { validateVmSpec } from '../../src/actors/definitions/definition.ts';
 import { withSharedDirectories } from '../../src/agent/guest-options.ts';
-import { qemuGuest } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import { qemuGuest } from '../../src/hypervisors/qemu/driver/handle.ts';
 import { SETTINGS } from '../../src/protocols/settings/table.ts';
 
 const drives = (...files: string[]): string[] =>

@@ -209,7 +209,13 @@ export class VmSubsystem {
     if (ports.domains === undefined) return;
     const watching = { libvirt: ports.domains, ownership, knowledge, domains, run, warn };
     host.spawn(domainWatchActor({ ...watching, writers: this.writers.watch }));
-    host.spawn(domainDiscoveryActor({ ...watching, core: this.#discovery }));
+    host.spawn(
+      domainDiscoveryActor({
+        ...watching,
+        core: this.#discovery,
+        causes: dependencies.view.causes,
+      }),
+    );
   }
 
   get unmanagedDomains(): UnmanagedDomains {

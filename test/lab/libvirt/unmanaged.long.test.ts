@@ -51,6 +51,7 @@ test("an installer's boot is adopted with its console, and so is a clone", async
   await untilAdopted('web');
   await until(async () => (await vmOf('web'))?.consoles, 'its console is known');
   assert.match(await lab.dwcp('a', 'vm', 'list'), /web .* vnc:\/\/127.0.0.1:5900/);
+  assert.match(await lab.dwcp('c', 'events', 'web'), /libvirt.adopt is on/);
   // virt-install does this when the installer has ended.
   await a.run('virsh', 'destroy', 'web');
   await a.run('virsh', 'start', 'web');

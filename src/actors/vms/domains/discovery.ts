@@ -12,6 +12,7 @@ import { trustsPeers } from '../../../protocols/vms/procedure.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 import { runSlice } from '../../../util/slices.ts';
+import type { Causes } from '../../events/causes.ts';
 import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { WatchDependencies } from './watch.ts';
@@ -25,6 +26,7 @@ type Context = ActorContext<Message>;
 
 interface DiscoveryDependencies extends Omit<WatchDependencies, 'writers'> {
   readonly core: DomainDiscovery;
+  readonly causes: Causes;
 }
 
 const LIST_INTERVAL_US = 2_000_000;
@@ -97,8 +99,10 @@ class DiscoveryActor {
 
   /** No operator waits for the answer, so the journal gets the warning of `dwcp vm adopt`. */
   #adopt(name: string, done: Completion<void>): void {
-    const { knowledge, domains, run, warn } = this.#dependencies;
+    const { knowledge, domains, causes, run, warn } = this.#dependencies;
+    const endCause = causes.add('adoption', name, { via: 'agent', reason: 'libvirt.adopt is on' });
     run(new AdoptDomain({ name, isAutomatic: true }, knowledge), (adopted) => {
+      endCause();
       const objection = adopted.ok ? domains.objectionTo(name) : null;
       if (objection !== null)
         warn(
