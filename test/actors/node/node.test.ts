@@ -40,6 +40,15 @@ describe('two nodes', () => {
     });
   }
 
+  it('name the downtime limit in the receipt only if it was missed', async () => {
+    for (const maxDowntimeMs of [1, 60_000]) {
+      const { a, b } = await pairWithGuest();
+      const { stoppedMs, missedDowntimeLimitMs } = await migrate(a, { to: 'b', maxDowntimeMs });
+      assert.equal(missedDowntimeLimitMs, stoppedMs > maxDowntimeMs ? maxDowntimeMs : undefined);
+      await stop(a, b);
+    }
+  });
+
   it('wake the log from the destination before the commit', async () => {
     const { log, a, b } = await pairWithGuest();
     let wokenBeforeCommit: readonly string[] = [];
