@@ -12,6 +12,7 @@ import type { DwcpNode } from './api/node.ts';
 import type { StartNodeOptions } from './api.ts';
 import { memoryGuest } from './hypervisors/memory/handle.ts';
 import { qemuGuest } from './hypervisors/qemu/driver/handle.ts';
+import { withoutCallersContext } from './system/async-context.ts';
 
 export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actor-definition.ts';
@@ -165,5 +166,6 @@ export async function startAgent(options: StartAgentOptions = {}): Promise<Agent
 export async function startNode(options: StartNodeOptions): Promise<DwcpNode> {
   // The whole runtime loads now, so neither an import of dwcp nor a migration waits for it.
   const { startRealNode } = await import('./actors/assembly/real-dependencies.ts');
-  return startRealNode(options);
+  // A node outlives the request that may have started it.
+  return withoutCallersContext(() => startRealNode(options));
 }

@@ -21,11 +21,18 @@ export interface Documents<T> {
   /** Resolves with null if there is no such document. */
   get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null>;
   /** All documents, sorted by name. */
-  list(options?: CallOptions): Promise<readonly StoredDocument<T>[]>;
+  list(options?: ListOptions): Promise<readonly StoredDocument<T>[]>;
   /** Resolves with the revision of this write. */
   put(name: string, value: T, options?: WriteOptions): Promise<number>;
   /** Succeeds if there is no such document, unless `ifRevision` expects one. */
   delete(name: string, options?: WriteOptions): Promise<void>;
+  /** Prepares a write for `node.commit`, and changes nothing yet. Null deletes the document. */
+  write(name: string, value: T | null, options?: Pick<WriteOptions, 'ifRevision'>): Write;
+  /**
+   * Emits the current documents, or the changes since `after`, and then every later change in order.
+   * It never skips one: it fails with `ERR_DWCP_COMPACTED` instead. Completes when the node stops.
+   */
+  watch(options?: WatchOptions): Observable<WatchedChange<T>>;
   /**
    * The changes that this host applies after the subscription, in the order of the log. A host that
    * catches up by snapshot reports only each document's latest state. Completes when the node stops.
@@ -47,13 +54,38 @@ export type DocumentChange<T> =
   /** The document was deleted. */
   | { readonly name: string; readonly value: null; readonly revision: 0 };
 
+/** A change, and its position `at`, which is the same on every host. */
+export type WatchedChange<T> = DocumentChange<T> & { readonly at: number };
+
+/** A write that `node.commit` can apply. Only `Documents.write` makes one. */
+export interface Write {
+  readonly collection: string;
+  readonly name: string;
+}
+
+/** The options of `list`. */
+export interface ListOptions extends CallOptions {
+  /** Only the documents whose names begin with this. */
+  readonly prefix?: string | undefined;
+}
+
+/** The options of `watch`. */
+export interface WatchOptions extends Pick<ListOptions, 'prefix'> {
+  /** The `at` of the last change that you have seen, or a revision. */
+  readonly after?: number | undefined;
+}
+
+/** The options of a call that only the holder of a lease should make. */
+export interface GuardOptions extends CallOptions {
+  /** The call rejects with `ERR_DWCP_LEASE_LOST` unless the log still has this term of the lease. */
+  readonly ifHeld?: Lease | undefined;
+}
+
 /** The options of `put` and `delete`. */
-export interface WriteOptions extends CallOptions {
+export interface WriteOptions extends GuardOptions {
   /**
    * Makes the write a compare-and-set: it rejects with `ERR_DWCP_CONFLICT` unless the document has
    * this revision. 0 means that the document does not exist.
    */
   readonly ifRevision?: number | undefined;
-  /** The write rejects with `ERR_DWCP_LEASE_LOST` unless the log still has this term of the lease. */
-  readonly ifHeld?: Lease | undefined;
 }

@@ -17,7 +17,7 @@ import type { DialledAddress, HostPort } from '../ports/transport.ts';
 import type { Vms, WaitingVm } from '../ports/vms.ts';
 import type { CallOptions } from '../util/pending-calls.ts';
 import type { ActorAddress, ActorHandle, ActorType } from './actors.ts';
-import type { Documents, DocumentsOptions } from './documents.ts';
+import type { Documents, DocumentsOptions, GuardOptions, Write } from './documents.ts';
 import type { EachVmOptions } from './each-vm.ts';
 import type { ElectOptions, Term } from './elections.ts';
 import type {
@@ -193,6 +193,11 @@ export interface DwcpNode extends AsyncDisposable {
   eachVm(options: EachVmOptions): () => void;
   /** A collection of the embedder's documents in the replicated log. */
   documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;
+  /**
+   * Applies all of these writes or none, in any collections. Resolves with the revision that the
+   * written documents now share, or with 0 if it only deleted.
+   */
+  commit(writes: readonly Write[], options?: GuardOptions): Promise<number>;
   /**
    * Makes this host a candidate for the lease `name`, and runs `callback` once for each term that it
    * wins. A term lasts until its signal is aborted, even if the callback has returned. The promise

@@ -45,6 +45,7 @@ export const DEFAULT_HINTS_BY_CODE: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_PLACEMENT: 'Fix the rule that is named, and plan again.',
   ERR_DWCP_STORAGE: 'Check the free space and the permissions of the data directory.',
   ERR_DWCP_CONFLICT: 'Read the document again, and repeat the change if it is still needed.',
+  ERR_DWCP_COMPACTED: 'Watch again from the current documents.',
   ERR_DWCP_LEASE_LOST: 'Leave the work to the next holder of the lease.',
   ERR_DWCP_NO_HANDLER: 'Check the name, and that the program on that host serves it.',
   ERR_DWCP_FENCING: 'Check the fencing settings, and the power switch of the dead host.',

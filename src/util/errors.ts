@@ -41,6 +41,7 @@ export type ErrorCode =
   | 'ERR_DWCP_PLACEMENT' // a plan leaves VMs where they are, or there is no such plan
   | 'ERR_DWCP_STORAGE' // disk full, permission, fsync failure in the data directory
   | 'ERR_DWCP_CONFLICT' // a compare-and-set found another revision
+  | 'ERR_DWCP_COMPACTED' // a watch would have to skip changes
   | 'ERR_DWCP_LEASE_LOST' // the term of an election has ended
   | 'ERR_DWCP_NO_HANDLER' // the host runs no such actor, or accepts no such stream
   | 'ERR_DWCP_HANDLER_FAILED' // the embedder's actor, stream handler or subscriber threw

@@ -38,6 +38,7 @@ export class FakeNode implements DwcpNode {
   readonly eachVm = {} as DwcpNode['eachVm'];
   readonly documents = {} as DwcpNode['documents'];
   readonly elect = {} as DwcpNode['elect'];
+  readonly commit = {} as DwcpNode['commit'];
   readonly streams = {} as DwcpNode['streams'];
   readonly id = 'a';
   readonly address = { controlPort: 7000, bulkPort: 7001 };

@@ -128,6 +128,7 @@ export class RunningNode implements DwcpNode {
   readonly actor: DwcpNode['actor'];
   readonly eachVm: DwcpNode['eachVm'];
   readonly documents: DwcpNode['documents'];
+  readonly commit: DwcpNode['commit'];
   readonly elect: DwcpNode['elect'];
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
@@ -169,6 +170,7 @@ export class RunningNode implements DwcpNode {
     this.actor = embedder.actor;
     this.eachVm = embedder.eachVm;
     this.documents = embedder.documents;
+    this.commit = embedder.commit;
     this.elect = embedder.elect;
     this.streams = embedder.streams;
     this.recovery = node.recovery.createFacade(this.#calls, this.documents);

@@ -14,12 +14,13 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { AppliedLog, OwnershipListener } from './applied-log.ts';
 import { pbftDisabledError } from './change-errors.ts';
 import { stateDivergedError } from './cluster-errors.ts';
 import type { EngineDependencies } from './engine.ts';
+import type { AppliedReadIndex, ReplicaCommand } from './messages.ts';
 import type { OwnerMessage } from './owner.ts';
 import type { PeerAdmission } from './peer-admission.ts';
 
@@ -36,10 +37,14 @@ export type ClusterGate = Pick<
 export interface LogBackedOwnershipDependencies extends Pick<EngineDependencies, 'host' | 'flags'> {
   readonly log: AppliedLog;
   readonly owner: ActorRef<OwnerMessage>;
+  readonly replica: ActorRef<ReplicaCommand>;
   readonly gate?: ClusterGate;
   /** Tells the cluster's history when and why a command was given. */
   readonly addNote?: (command: OwnershipCommand) => OwnershipCommand;
 }
+
+/** After this time the caller turns to the log, which waits for a quorum without a limit. */
+const CONFIRMATION_TIMEOUT_MS = 2_000;
 
 export class LogBackedOwnership implements EraOwnership {
   readonly #dependencies: LogBackedOwnershipDependencies;
@@ -87,6 +92,24 @@ export class LogBackedOwnership implements EraOwnership {
 
   wake(): void {
     this.#dependencies.owner.tell({ type: 'wake' });
+  }
+
+  confirmCurrent(done: Completion<boolean>): void {
+    const log = this.#log;
+    const { machine } = log;
+    // The next era's log may have later entries, and a new voter's state machine may not serve yet.
+    const isCurrent = ({ index }: AppliedReadIndex): boolean =>
+      log.machine === machine &&
+      machine.eraVoting.passedProposal === null &&
+      log.divergedAt === null &&
+      log.group().appliedIndex >= index;
+    const tellResult = this.#dependencies.replica.tell({
+      type: 'read',
+      guarantee: { kind: 'linearizable' },
+      timeoutMs: CONFIRMATION_TIMEOUT_MS,
+      done: (outcome) => done(succeeded(outcome.ok && isCurrent(outcome.value))),
+    });
+    if (tellResult !== 'accepted') done(succeeded(false));
   }
 
   get(vm: string): VmOwnership | null {

@@ -152,7 +152,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   );
   owner = actor;
   return {
-    ownership: new LogBackedOwnership({ ...options, log, owner: actor }),
+    ownership: new LogBackedOwnership({ ...options, log, owner: actor, replica }),
     replica,
     log,
     actor,

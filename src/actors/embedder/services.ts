@@ -11,7 +11,10 @@ import { EachVm } from './each-vm/facade.ts';
 import { StartupGate, startupGates } from './startup-gate.ts';
 import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
-export type EmbedderApi = Pick<DwcpNode, 'actor' | 'eachVm' | 'documents' | 'elect' | 'streams'>;
+export type EmbedderApi = Pick<
+  DwcpNode,
+  'actor' | 'eachVm' | 'documents' | 'commit' | 'elect' | 'streams'
+>;
 
 export class EmbedderServices {
   /** Pass these to `spawnNode`. */

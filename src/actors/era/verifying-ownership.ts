@@ -100,6 +100,11 @@ export class VerifyingOwnership implements Ownership {
     this.#inner.wake?.();
   }
 
+  confirmCurrent(done: Completion<boolean>): void {
+    if (this.#isUnderPbft || this.#inner.confirmCurrent === undefined) done(succeeded(false));
+    else this.#inner.confirmCurrent(done);
+  }
+
   recordFreeze(migrationId: string): void {
     this.#frozenMigrationIds = [...this.#frozenMigrationIds, migrationId].slice(
       -FROZEN_MIGRATIONS_MAX,

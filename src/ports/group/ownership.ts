@@ -28,6 +28,11 @@ export interface Ownership {
    */
   wake?(): void;
   /**
+   * Answers true once this host has applied everything that was committed before the call, as a quorum
+   * confirms without a log entry. False means that only an entry can show that, as under PBFT.
+   */
+  confirmCurrent?(done: Completion<boolean>): void;
+  /**
    * Reports that this host has frozen the source VM of a migration for switchover. A PBFT cluster
    * commits a migration only after that report is in its log.
    */

@@ -31,6 +31,8 @@ export interface DocumentWrite {
   readonly ifRevision: number | null;
   /** Allowed only from data format 5 on. */
   readonly ifHeld?: LeaseId;
+  /** This write and the one before it succeed or fail together. Only from data format 6 on. */
+  readonly joinsPrevious?: true;
 }
 
 /** Orders a host's batches, also across restarts of its agent. */
@@ -39,7 +41,7 @@ export interface BatchId {
   readonly sequence: number;
 }
 
-/** Each write succeeds or fails by itself. A batch without writes serves as a read barrier. */
+/** Each write, or run of joined writes, succeeds or fails by itself. A batch without writes serves as a read barrier. */
 export interface BatchCommand extends BatchId {
   readonly type: 'batch';
   readonly host: string;
@@ -70,8 +72,12 @@ export interface DocumentVersion {
   readonly text: string;
 }
 
-/** `current` is null if the document was deleted. */
-export type DocumentChangeListener = (key: string, current: DocumentVersion | null) => void;
+/** `current` is null if the document was deleted, and the position `at` for a snapshot's net change. */
+export type DocumentChangeListener = (
+  key: string,
+  current: DocumentVersion | null,
+  at: number | null,
+) => void;
 
 /** One term of a lease. */
 export interface LeaseId {

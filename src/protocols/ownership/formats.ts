@@ -31,6 +31,8 @@ export interface DataFormat {
   readonly vmLimitFactor: number;
   /** The embedder's elections have leases. */
   readonly hasLeases: boolean;
+  /** Several of the embedder's documents can change together. */
+  readonly hasTransactions: boolean;
   /** A VM may be claimed once its host's lease has expired. */
   readonly hasHostLeases: boolean;
   /** The log keeps the cluster's history, and commands may have notes for it. */
@@ -50,6 +52,7 @@ export const FORMAT_2: DataFormat = {
   hasByteQuotas: false,
   vmLimitFactor: 1,
   hasLeases: false,
+  hasTransactions: false,
   hasHostLeases: false,
   hasEvents: false,
 };
@@ -90,6 +93,7 @@ export const FORMAT_6: DataFormat = {
     nonce.endsWith(NONCE_MARKS.format6 + NONCE_MARKS.format5 + NONCE_MARKS.format4),
   isAutomatic: true,
   snapshotMark: '.v6',
+  hasTransactions: true,
   hasHostLeases: true,
   hasEvents: true,
 };

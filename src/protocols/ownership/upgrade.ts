@@ -4,10 +4,10 @@
  * refused like an unknown command.
  */
 
+import type { DocumentWrite } from '../../ports/ownership/collections.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import { hasLeaseGuard } from './collections/codec.ts';
 import { type DataFormat, FORMAT_2, FORMAT_3, FORMAT_5, FORMATS } from './formats.ts';
 import { directoryIdOf } from './start-nonce.ts';
 
@@ -68,6 +68,13 @@ export class FormatUpgrade {
     }
   }
 
+  supportsWrites(writes: readonly DocumentWrite[]): boolean {
+    const { hasLeases, hasTransactions } = this.format;
+    return writes.every(
+      ({ ifHeld, joinsPrevious }) => (hasLeases || !ifHeld) && (hasTransactions || !joinsPrevious),
+    );
+  }
+
   /** False for a command that the cluster's data format lacks. */
   supportsCommand(command: OwnershipCommand): boolean {
     const { format } = this;
@@ -80,7 +87,7 @@ export class FormatUpgrade {
       case 'prepare':
         return format.hasHistories || command.copiesDisks !== true;
       case 'batch':
-        return hasLeaseGuard(command) ? format.hasLeases : format.hasCollections;
+        return format.hasCollections && this.supportsWrites(command.writes);
       case 'ended':
       case 'waits':
         return format.hasWantedStates;

@@ -1,6 +1,7 @@
 /** Documents on real nodes, while the cluster's hosts and its consensus engine change. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { firstValueFrom } from 'rxjs';
 import type { DocumentChange, Documents, DwcpError, DwcpNode } from '../../../src/index.ts';
 import { Fleet } from '../../integration/fleet.ts';
 import { anyError, until } from '../../util/until.ts';
@@ -97,6 +98,9 @@ test('with the VM and document quotas full, a new host receives the snapshot, be
   const known = mirror(late);
   assert.equal((await notes(late).list(PATIENT)).length, count);
   assert.equal(known.size, count);
+  await assert.rejects(firstValueFrom(notes(late).watch({ after: 1 })), {
+    code: 'ERR_DWCP_COMPACTED',
+  });
   await untilLinked(fleet);
   await untilLed(first);
   const promoted = first.changeGroup({ type: 'add', host: 'd' });

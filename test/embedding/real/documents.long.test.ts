@@ -1,4 +1,5 @@
 import { documentCases } from '../../conformance/embedder/documents.ts';
+import { transactionCases } from '../../conformance/embedder/transactions.ts';
 import { runOnRealNodes } from './run-cases.ts';
 
-runOnRealNodes(documentCases);
+runOnRealNodes([...documentCases, ...transactionCases]);

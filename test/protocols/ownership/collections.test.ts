@@ -8,6 +8,10 @@ import {
 import { AuthorCheckingApplication } from '../../../src/protocols/ownership/author-check.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
+import {
+  ChangeHistory,
+  HISTORY_LIMITS,
+} from '../../../src/protocols/ownership/collections/history.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
@@ -93,6 +97,58 @@ test('a forced recovery invalidates every revision that the lost log may have us
   }
   assert.deepEqual(run(copyOf(machine), batch('a', put('k', '2', 1))), [`conflict ${2 ** 32 + 2}`]);
   assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), [`written ${2 ** 32 + 1}`]);
+});
+
+const joined = (write: DocumentWrite): DocumentWrite => ({ ...write, joinsPrevious: true });
+
+test('joined writes take effect together under one revision, or not at all', () => {
+  const { machine } = new LoggedVm();
+  const positions: (number | null)[] = [];
+  machine.collections.onChange = (_key, _now, at) => positions.push(at);
+  const first = batch(
+    'a',
+    put('x', '1'),
+    joined(put('none', null)),
+    joined(put('y', '1')),
+    put('z', '1'),
+  );
+  assert.deepEqual(run(machine, first), ['written 2', 'written 0', 'written 2', 'written 3']);
+  const stale = batch('a', put('x', null, 2), joined(put('y', '2', 1)), put('z', '2'));
+  assert.deepEqual(run(machine, stale), ['conflict 2', 'conflict 2', 'written 4']);
+  assert.deepEqual(positions, [1, 2, 3, 4]);
+
+  const large = 'x'.repeat(COLLECTION_LIMITS.textBytes);
+  for (let count = 0; count < 62; count += 1) run(machine, batch('a', put(`${count}`, large)));
+  assert.deepEqual(run(machine, batch('a', put('p', large), joined(put('q', large)))), [
+    'full 0',
+    'full 0',
+  ]);
+  assert.equal(copyOf(machine).collections.sizeBytes, machine.collections.sizeBytes);
+  assert.equal(
+    decodeCommand(encodeCommand(batch('a', put('x', '1'), joined(put('x', '2'))))),
+    null,
+  );
+});
+
+test('under PBFT voters consent to joined writes as a whole', () => {
+  const { machine } = new LoggedVm('pbft');
+  const submit = (host: string, text: string) =>
+    run(machine, batch(host, put('x', '1'), joined(put('y', text))));
+  assert.deepEqual(run(machine, batch('c', put('x', '1'))), ['notVouched 0']);
+  assert.deepEqual(submit('a', '1'), ['notVouched 0', 'notVouched 0']);
+  assert.deepEqual(submit('b', '2'), ['notVouched 0', 'notVouched 0']);
+  assert.deepEqual(submit('b', '1'), ['written 2', 'written 2']);
+});
+
+test('the history of changes is bounded, and never answers with a gap', () => {
+  const history = new ChangeHistory(5);
+  const last = 5 + HISTORY_LIMITS.changes + 1;
+  for (let at = 6; at <= last; at += 1) history.add({ key: 'k', current: null, at });
+  assert.equal(history.after(5), null);
+  assert.equal(history.after(6)?.[0]?.at, 7);
+  assert.deepEqual([history.after(last), history.after(last + 1)], [[], null]);
+  history.skipTo(last + 9);
+  assert.deepEqual([history.after(last), history.after(last + 9)], [null, []]);
 });
 
 test('restoring a snapshot notifies listeners of only the changed documents, in log order', () => {
@@ -206,12 +262,12 @@ test('damaged batches never break the state machine or its snapshots', () => {
 });
 
 test('the call queue keeps an open batch unchanged until it is closed, and drops calls cancelled before they are batched', () => {
-  const queue = new CallQueue<{ write: DocumentWrite | null }>();
-  const large = () => ({ write: put('k', 'x'.repeat(60_000)) });
+  const queue = new CallQueue<{ writes: DocumentWrite[] }>();
+  const large = () => ({ writes: [put('k', 'x'.repeat(60_000))] });
   const [first, withdrawn, read, second, third] = [
     large(),
     large(),
-    { write: null },
+    { writes: [] },
     large(),
     large(),
   ];
@@ -225,8 +281,8 @@ test('the call queue keeps an open batch unchanged until it is closed, and drops
   assert.deepEqual(queue.open(), {
     sequence: 2,
     calls: [third],
-    writes: [third.write],
-    callsAwaitingLeaseSupport: [],
+    writes: third.writes,
+    deferredCalls: [],
   });
   const accepted = Array.from({ length: 300 }, () => queue.add(large())).filter(Boolean);
   assert.equal(accepted.length, Math.floor((16 << 20) / 60_001));

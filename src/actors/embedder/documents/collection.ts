@@ -1,41 +1,40 @@
 /** One collection of `node.documents`. It validates the calls, and turns their results into values. */
-import { EMPTY, mergeMap, type Observable, of } from 'rxjs';
+import { EMPTY, map, mergeMap, type Observable, of } from 'rxjs';
 import type {
   CallOptions,
   DocumentChange,
   Documents,
   DocumentsOptions,
-  Lease,
+  ListOptions,
   StoredDocument,
+  WatchedChange,
+  WatchOptions,
   WriteOptions,
 } from '../../../api.ts';
-import type {
-  DocumentVersion,
-  DocumentWrite,
-  LeaseId,
-  WriteResult,
-} from '../../../ports/ownership/collections.ts';
-import { DwcpError, outcomeOf } from '../../../util/errors.ts';
+import type { DocumentVersion } from '../../../ports/ownership/collections.ts';
+import { outcomeOf } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { isLeaseKnownLost } from '../elections/term.ts';
 import { guardObservable } from '../guarded.ts';
 import {
   validateCollectionArguments,
+  validateCondition,
   validateDocumentName,
+  validateListOptions,
   validateReadOptions,
+  validateWatchOptions,
   validateWriteOptions,
 } from './arguments.ts';
-import type { KeyChange } from './changes.ts';
-import { leaseLostError, queueFullError, timeoutError, writeErrorOf } from './errors.ts';
-import type { DocumentCall, DocumentProposer } from './proposer.ts';
+import { type DocumentCalls, PreparedWrite } from './calls.ts';
+import type { AppliedChange, DocumentChanges } from './changes.ts';
 import { decodeValue, encodeValue } from './values.ts';
+import { watchKeys } from './watch.ts';
 
 export interface CollectionDependencies
-  extends Pick<EmbedderDependencies, 'calls' | 'onException'>,
+  extends Pick<EmbedderDependencies, 'onException'>,
     Pick<ProtocolDependencies, 'applied'> {
-  readonly proposer: DocumentProposer;
-  readonly changes$: Observable<KeyChange>;
+  readonly calls: DocumentCalls;
+  readonly changes: DocumentChanges;
 }
 
 export class Collection<T> implements Documents<T> {
@@ -51,8 +50,8 @@ export class Collection<T> implements Documents<T> {
     this.#name = name;
     this.#keyPrefix = `${name}/`;
     this.#parse = options.parse.bind(options);
-    const decodedChanges$ = dependencies.changes$.pipe(
-      mergeMap((change) => this.#decodeChange(change)),
+    const decodedChanges$ = dependencies.changes.changes$.pipe(
+      mergeMap((change) => this.#decodeOrReport(change)),
     );
     this.changes$ = guardObservable(
       decodedChanges$,
@@ -62,85 +61,75 @@ export class Collection<T> implements Documents<T> {
   }
 
   async get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null> {
+    const { calls, applied } = this.#dependencies;
     const key = this.#keyPrefix + validateDocumentName(name);
-    await this.#submitCall(
-      `read ${this.#describeDocument(name)}`,
-      null,
-      validateReadOptions(options),
-    );
-    const found = this.#dependencies.applied.machine.collections.byKey.get(key);
+    await calls.catchUp(`read ${this.#describeDocument(name)}`, validateReadOptions(options));
+    const found = applied.machine.collections.byKey.get(key);
     return found === undefined ? null : this.#decode(key, found);
   }
 
-  async list(options?: CallOptions): Promise<readonly StoredDocument<T>[]> {
-    await this.#submitCall(
-      `list the documents of "${this.#name}"`,
-      null,
-      validateReadOptions(options),
-    );
-    return [...this.#dependencies.applied.machine.collections.byKey]
-      .filter(([key]) => key.startsWith(this.#keyPrefix))
+  async list(rawOptions?: ListOptions): Promise<readonly StoredDocument<T>[]> {
+    const { calls, applied } = this.#dependencies;
+    const { prefix, ...options } = validateListOptions(rawOptions);
+    await calls.catchUp(`list the documents of "${this.#name}"`, options);
+    return [...applied.machine.collections.byKey]
+      .filter(([key]) => key.startsWith(this.#keyPrefix + prefix))
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([key, found]) => this.#decode(key, found));
   }
 
-  async put(name: string, value: T, options?: WriteOptions): Promise<number> {
-    const what = `write ${this.#describeDocument(validateDocumentName(name))}`;
-    return this.#write(what, name, encodeValue(what, value, this.#parse), options);
+  async put(name: string, value: T, rawOptions?: WriteOptions): Promise<number> {
+    const { ifRevision, ...options } = validateWriteOptions(rawOptions);
+    return this.#dependencies.calls.commit([this.#prepare(name, { value }, ifRevision)], options);
   }
 
-  async delete(name: string, options?: WriteOptions): Promise<void> {
-    await this.#write(
-      `delete ${this.#describeDocument(validateDocumentName(name))}`,
-      name,
-      null,
-      options,
+  async delete(name: string, rawOptions?: WriteOptions): Promise<void> {
+    const { ifRevision, ...options } = validateWriteOptions(rawOptions);
+    await this.#dependencies.calls.commit([this.#prepare(name, null, ifRevision)], options);
+  }
+
+  write(name: string, value: T | null, options?: Pick<WriteOptions, 'ifRevision'>): PreparedWrite {
+    return this.#prepare(name, value === null ? null : { value }, validateCondition(options));
+  }
+
+  watch(options?: WatchOptions): Observable<WatchedChange<T>> {
+    const { calls, changes, applied, onException } = this.#dependencies;
+    const { after, prefix } = validateWatchOptions(options);
+    const what = `watch "${this.#name}"`;
+    const dependencies = {
+      changes,
+      collections: () => applied.machine.collections,
+      catchUp: (signal: AbortSignal) => calls.catchUp(what, { signal }),
+    };
+    const watched$ = watchKeys(dependencies, this.#keyPrefix + prefix, after).pipe(
+      map((change) => ({ ...this.#decodeChange(change), at: change.at })),
     );
+    return guardObservable(watched$, `a watch of "${this.#name}"`, onException);
   }
 
-  async #write(
-    what: string,
-    name: string,
-    text: string | null,
-    rawOptions: unknown,
-  ): Promise<number> {
-    const { ifRevision, ifHeld, ...options } = validateWriteOptions(rawOptions);
-    const guard = ifHeld && { ifHeld: copyLeaseIdOrThrow(what, ifHeld) };
-    const write = { key: this.#keyPrefix + name, text, ifRevision, ...guard };
-    const result = (await this.#submitCall(what, write, options)) as WriteResult;
-    const refusal = writeErrorOf(what, write, result);
-    if (refusal !== null) throw refusal;
-    return result.revision;
+  /** Null deletes the document. */
+  #prepare(name: string, next: { value: T } | null, ifRevision: number | null): PreparedWrite {
+    const document = this.#describeDocument(validateDocumentName(name));
+    const what = `${next === null ? 'delete' : 'write'} ${document}`;
+    const text = next && encodeValue(what, next.value, this.#parse);
+    return new PreparedWrite(this.#name, name, what, {
+      key: this.#keyPrefix + name,
+      text,
+      ifRevision,
+    });
   }
 
-  /** Resolves once this host has applied everything that was committed before the call. */
-  async #submitCall(
-    what: string,
-    write: DocumentWrite | null,
-    options: CallOptions,
-  ): Promise<WriteResult | null> {
-    const { calls, proposer } = this.#dependencies;
-    let call: DocumentCall | undefined;
-    try {
-      return await calls.begin<WriteResult | null>((done) => {
-        call = { write, done };
-        if (!proposer.submit(call)) throw queueFullError(what);
-      }, options);
-    } catch (error) {
-      if (call !== undefined) proposer.withdraw(call);
-      if (!(error instanceof DwcpError) || error.code !== 'ERR_DWCP_TIMEOUT') throw error;
-      throw timeoutError(what, proposer.obstacle() ?? error.message, write !== null);
-    }
-  }
-
-  #decodeChange({ key, current }: KeyChange): Observable<DocumentChange<T>> {
-    if (!key.startsWith(this.#keyPrefix)) return EMPTY;
-    if (current === null)
-      return of({ name: key.slice(this.#keyPrefix.length), value: null, revision: 0 });
-    const decoded = outcomeOf(() => this.#decode(key, current));
+  #decodeOrReport(change: AppliedChange): Observable<DocumentChange<T>> {
+    if (!change.key.startsWith(this.#keyPrefix)) return EMPTY;
+    const decoded = outcomeOf(() => this.#decodeChange(change));
     if (decoded.ok) return of(decoded.value);
     this.#dependencies.onException(decoded.error);
     return EMPTY;
+  }
+
+  #decodeChange({ key, current }: AppliedChange): DocumentChange<T> {
+    if (current !== null) return this.#decode(key, current);
+    return { name: key.slice(this.#keyPrefix.length), value: null, revision: 0 };
   }
 
   #decode(key: string, { text, revision }: DocumentVersion): StoredDocument<T> {
@@ -152,10 +141,4 @@ export class Collection<T> implements Documents<T> {
   #describeDocument(name: string): string {
     return `the document ${JSON.stringify(name)} of "${this.#name}"`;
   }
-}
-
-/** Copies the lease, which the caller could change while the write waits. */
-function copyLeaseIdOrThrow(what: string, lease: Lease): LeaseId {
-  if (isLeaseKnownLost(lease)) throw leaseLostError(what, lease);
-  return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }

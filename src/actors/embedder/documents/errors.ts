@@ -6,7 +6,10 @@ import {
   type LeaseId,
   type WriteResult,
 } from '../../../ports/ownership/collections.ts';
-import { CALL_QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queue.ts';
+import {
+  BATCH_BYTES_MAX,
+  CALL_QUEUE_LIMITS,
+} from '../../../protocols/ownership/collections/call-queue.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 
@@ -62,6 +65,28 @@ export function queueFullError(what: string): DwcpError {
   const why = `this host already queues its limit of ${CALL_QUEUE_LIMITS.calls} calls or ${formatBytes(CALL_QUEUE_LIMITS.bytes)}`;
   return new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, {
     hint: 'Wait for earlier calls to finish, then try again.',
+  });
+}
+
+export function transactionTooLargeError(): DwcpError {
+  const why = `it may have ${COLLECTION_LIMITS.writesPerBatch} writes and ${formatBytes(BATCH_BYTES_MAX)}`;
+  return new DwcpError('ERR_DWCP_LIMIT', `the commit is too large: ${why}`, {
+    hint: 'Split it into several commits.',
+    isRetryable: false,
+  });
+}
+
+export function noTransactionsError(hosts: readonly string[]): DwcpError {
+  const what = `cannot commit several writes at once until dwcp 0.4.0 or later has run on ${hosts.join(', ') || 'every host'}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Upgrade the agents there, or remove a dead host with: dwcp group remove',
+  });
+}
+
+export function compactedError(position: number): DwcpError {
+  const what = `the watch cannot go on, because this host does not have every change after ${position}`;
+  return new DwcpError('ERR_DWCP_COMPACTED', what, {
+    hint: 'Forget what you have seen, and watch again without "after".',
   });
 }
 

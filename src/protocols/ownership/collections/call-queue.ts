@@ -10,32 +10,32 @@ import { utf8Length } from '../bytes.ts';
 
 export const CALL_QUEUE_LIMITS = { calls: 4096, bytes: 16_777_216 } as const;
 /** Half of the largest command that both engines accept. */
-const BATCH_BYTES_MAX = 128 << 10;
+export const BATCH_BYTES_MAX: number = 128 << 10;
 
 export interface QueuedCall {
-  /** Null for a read. It needs only a batch that is proposed after the call. */
-  readonly write: DocumentWrite | null;
+  /** Empty for a read, which needs only a batch that begins after the call. */
+  readonly writes: readonly DocumentWrite[];
 }
 
 export interface Batch<Call> {
   readonly sequence: number;
   readonly calls: readonly Call[];
   readonly writes: readonly DocumentWrite[];
-  /** The guarded writes that keep their place in the queue, because the log had no leases. */
-  readonly callsAwaitingLeaseSupport: readonly Call[];
+  /** The calls that keep their place in the queue, because the log's format could not take them. */
+  readonly deferredCalls: readonly Call[];
 }
 
 export class CallQueue<Call extends QueuedCall> {
   /** The calls that are in no batch yet, each with its size in bytes. */
   readonly #bytesByWaitingCall = new Map<Call, number>();
-  readonly #areLeasesEnabled: () => boolean;
+  readonly #isSupported: (writes: readonly DocumentWrite[]) => boolean;
   #waitingBytes = 0;
   #lastBatchSequence = 0;
   #batchInFlight: Batch<Call> | null = null;
 
-  /** A log without leases would refuse a whole batch for one guarded write. */
-  constructor(areLeasesEnabled: () => boolean = () => true) {
-    this.#areLeasesEnabled = areLeasesEnabled;
+  /** The log would refuse a whole batch for one call that its format does not support. */
+  constructor(isSupported: (writes: readonly DocumentWrite[]) => boolean = () => true) {
+    this.#isSupported = isSupported;
   }
 
   get isEmpty(): boolean {
@@ -44,8 +44,7 @@ export class CallQueue<Call extends QueuedCall> {
 
   /** Returns false if the queue is full. */
   add(call: Call): boolean {
-    const { key = '', text } = call.write ?? {};
-    const bytes = utf8Length(key) + utf8Length(text ?? '');
+    const bytes = bytesOf(call.writes);
     const isFull =
       this.#bytesByWaitingCall.size >= CALL_QUEUE_LIMITS.calls ||
       this.#waitingBytes + bytes > CALL_QUEUE_LIMITS.bytes;
@@ -76,19 +75,27 @@ export class CallQueue<Call extends QueuedCall> {
   #takeNextBatch(): Batch<Call> {
     const calls: Call[] = [];
     const writes: DocumentWrite[] = [];
-    const callsAwaitingLeaseSupport = this.#areLeasesEnabled()
-      ? []
-      : [...this.#bytesByWaitingCall.keys()].filter(({ write }) => write?.ifHeld !== undefined);
+    const deferredCalls: Call[] = [];
     let batchBytes = 0;
     for (const [call, bytes] of this.#bytesByWaitingCall) {
-      if (call === callsAwaitingLeaseSupport[0]) break;
+      if (!this.#isSupported(call.writes)) deferredCalls.push(call);
+      if (deferredCalls.length > 0) continue;
       batchBytes += bytes;
-      if (batchBytes > BATCH_BYTES_MAX || writes.length === COLLECTION_LIMITS.writesPerBatch) break;
+      const writeCount = writes.length + call.writes.length;
+      if (batchBytes > BATCH_BYTES_MAX || writeCount > COLLECTION_LIMITS.writesPerBatch) break;
       this.withdraw(call);
       calls.push(call);
-      if (call.write !== null) writes.push(call.write);
+      writes.push(...call.writes);
     }
     this.#lastBatchSequence += 1;
-    return { sequence: this.#lastBatchSequence, calls, writes, callsAwaitingLeaseSupport };
+    return { sequence: this.#lastBatchSequence, calls, writes, deferredCalls };
   }
+}
+
+export function fitsIntoBatch(writes: readonly DocumentWrite[]): boolean {
+  return writes.length <= COLLECTION_LIMITS.writesPerBatch && bytesOf(writes) <= BATCH_BYTES_MAX;
+}
+
+function bytesOf(writes: readonly DocumentWrite[]): number {
+  return writes.reduce((sum, { key, text }) => sum + utf8Length(key) + utf8Length(text ?? ''), 0);
 }

@@ -23,8 +23,23 @@ const WRITE_VERDICTS = [
 ] as const;
 const LEASE_CHANGE_TYPES = ['acquire', 'renew', 'release'] as const;
 
-export function hasLeaseGuard({ writes }: Pick<BatchCommand, 'writes'>): boolean {
-  return writes.some(({ ifHeld }) => ifHeld !== undefined);
+/** The bits of the byte that marks a write's extras. */
+const IS_GUARDED = 1;
+const JOINS_PREVIOUS = 2;
+
+function marksOf({ ifHeld, joinsPrevious }: DocumentWrite): number {
+  return (ifHeld === undefined ? 0 : IS_GUARDED) | (joinsPrevious ? JOINS_PREVIOUS : 0);
+}
+
+/** Splits a batch's writes into the runs that take effect together. */
+export function transactionsOf(writes: readonly DocumentWrite[]): readonly DocumentWrite[][] {
+  const transactions: DocumentWrite[][] = [];
+  for (const write of writes) {
+    const previous = write.joinsPrevious ? transactions.at(-1) : undefined;
+    if (previous === undefined) transactions.push([write]);
+    else previous.push(write);
+  }
+  return transactions;
 }
 
 export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter {
@@ -34,10 +49,12 @@ export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter 
       writer.number(each),
     );
   });
-  if (!hasLeaseGuard(batch)) return writer;
-  // The guards come last, so that a batch without any has the bytes of data format 3.
-  for (const { ifHeld = null } of batch.writes) {
-    writer.optional(ifHeld, (each) => writer.name(each.name).number(each.token).name(each.cluster));
+  if (!batch.writes.some(marksOf)) return writer;
+  // The extras come last, so that a batch without any has the bytes of data format 3.
+  for (const write of batch.writes) {
+    const { ifHeld } = write;
+    writer.byte(marksOf(write));
+    if (ifHeld !== undefined) writer.name(ifHeld.name).number(ifHeld.token).name(ifHeld.cluster);
   }
   return writer;
 }
@@ -45,29 +62,36 @@ export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter 
 /** A batch beyond the limits is malformed, because a correct host never proposes one. */
 export function readBatch(reader: ByteReader): BatchCommand | null {
   const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
-  const writesWithoutLeaseGuards = reader.list(() => ({
+  const plainWrites: DocumentWrite[] = reader.list(() => ({
     key: reader.document(),
     text: readOptionalText(reader),
     ifRevision: reader.optional(() => reader.number()),
   }));
-  const hasLeaseGuards = !reader.isWhole;
-  const writes = hasLeaseGuards
-    ? writesWithoutLeaseGuards.map((write) => readLeaseGuard(reader, write))
-    : writesWithoutLeaseGuards;
-  if (hasLeaseGuards && !hasLeaseGuard({ writes })) return reader.markMalformed(null);
-  const isBatchWithinLimits =
-    writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(isWithinLimits);
-  return isBatchWithinLimits
+  const hasExtras = !reader.isWhole;
+  const writes = hasExtras ? plainWrites.map((write) => readExtras(reader, write)) : plainWrites;
+  const isWellFormed =
+    hasExtras === writes.some(marksOf) &&
+    writes.length <= COLLECTION_LIMITS.writesPerBatch &&
+    writes.every(isWithinLimits) &&
+    transactionsOf(writes).every(hasDistinctKeys);
+  return isWellFormed
     ? { type: 'batch', host, bootCount, sequence, writes }
     : reader.markMalformed(null);
 }
 
-function readLeaseGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
-  if (!reader.flag()) return write;
+function readExtras(reader: ByteReader, write: DocumentWrite): DocumentWrite {
+  const marks = reader.byte();
+  if (marks > (IS_GUARDED | JOINS_PREVIOUS)) return reader.markMalformed(write);
+  const joined = marks & JOINS_PREVIOUS ? { ...write, joinsPrevious: true as const } : write;
+  if (!(marks & IS_GUARDED)) return joined;
   return {
-    ...write,
+    ...joined,
     ifHeld: { name: reader.name(), token: reader.number(), cluster: reader.name() },
   };
+}
+
+function hasDistinctKeys(writes: readonly DocumentWrite[]): boolean {
+  return new Set(writes.map(({ key }) => key)).size === writes.length;
 }
 
 function isWithinLimits({ key, text }: DocumentWrite): boolean {

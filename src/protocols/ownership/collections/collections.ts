@@ -21,7 +21,13 @@ import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
 import { DocumentDrafts } from '../drafts.ts';
 import type { EraVoting } from '../era-voting.ts';
 import type { HostTable } from '../hosts.ts';
-import { readLongKeyDraft, readReceipt, writeLongKeyDraft, writeReceipt } from './codec.ts';
+import {
+  readLongKeyDraft,
+  readReceipt,
+  transactionsOf,
+  writeLongKeyDraft,
+  writeReceipt,
+} from './codec.ts';
 import type { Leases } from './leases.ts';
 
 export class Collections {
@@ -53,6 +59,11 @@ export class Collections {
     return this.#sizeBytes;
   }
 
+  /** The position of the latest change. */
+  get lastRevision(): number {
+    return this.#lastRevision;
+  }
+
   get byKey(): ReadonlyMap<string, DocumentVersion> {
     return this.#documentsByKey;
   }
@@ -67,10 +78,10 @@ export class Collections {
     const { host, bootCount, sequence, writes } = batch;
     const lastReceipt = this.#lastReceiptByHost.get(host);
     if (lastReceipt !== undefined && compareBatchIds(batch, lastReceipt) <= 0) return;
-    const results = writes.map((write) => ({
-      verdict: this.#write(host, write),
-      revision: this.#documentsByKey.get(write.key)?.revision ?? 0,
-    }));
+    const results = transactionsOf(writes).flatMap((transaction) => {
+      const verdict = this.#commit(host, transaction);
+      return transaction.map(({ key }) => ({ verdict, revision: this.#revisionOf(key) }));
+    });
     this.#lastReceiptByHost.set(host, { bootCount, sequence, results });
   }
 
@@ -93,51 +104,75 @@ export class Collections {
   renumberRevisions(): void {
     if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_REVISION_GAP;
     this.#drafts.all = [];
-    for (const [key, { text }] of [...this.#documentsByKey]) this.#store(key, text);
+    for (const [key, { text }] of [...this.#documentsByKey]) this.#store([{ key, text }]);
   }
 
   /** Reports how the documents differ from `before`: deletions first, then in log order. */
   reportChangesSince(before: ReadonlyMap<string, DocumentVersion>): void {
-    for (const key of before.keys()) if (!this.#documentsByKey.has(key)) this.onChange?.(key, null);
+    for (const key of before.keys())
+      if (!this.#documentsByKey.has(key)) this.onChange?.(key, null, null);
     for (const [key, current] of this.#documentsByKey) {
-      if (current.revision !== before.get(key)?.revision) this.onChange?.(key, current);
+      if (current.revision !== before.get(key)?.revision) this.onChange?.(key, current, null);
     }
   }
 
-  #write(host: string, { key, text, ifRevision, ifHeld }: DocumentWrite): WriteResult['verdict'] {
-    if (ifHeld !== undefined && !this.#leases.isHeld(ifHeld)) return 'leaseLost';
-    const existingDocument = this.#documentsByKey.get(key);
-    const revision = existingDocument?.revision ?? 0;
+  /** Applies all of the writes, or none. */
+  #commit(host: string, writes: readonly DocumentWrite[]): WriteResult['verdict'] {
+    if (writes.some(({ ifHeld }) => ifHeld !== undefined && !this.#leases.isHeld(ifHeld)))
+      return 'leaseLost';
+    const { key } = writes[0] as DocumentWrite;
     this.#drafts.withdraw(key, host);
-    if (ifRevision !== null && ifRevision !== revision) return 'conflict';
-    if (existingDocument === undefined && text === null) return 'written';
+    if (
+      writes.some(
+        (each) => each.ifRevision !== null && each.ifRevision !== this.#revisionOf(each.key),
+      )
+    )
+      return 'conflict';
+    const changes = writes.filter(
+      (each) => each.text !== null || this.#documentsByKey.has(each.key),
+    );
+    if (changes.length === 0) return 'written';
     if (this.#eraVoting.era.engine === 'pbft') {
-      // A voter that comes after the first f + 1 finds its write already in effect.
-      if (ifRevision === null && text === existingDocument?.text) return 'written';
-      const refusal = this.#drafts.submit({ host, key, revision, text });
+      // A voter that comes after the first f + 1 finds its writes already in effect.
+      if (changes.every((each) => each.ifRevision === null && each.text === this.#textOf(each.key)))
+        return 'written';
+      const draft = { host, key, revision: this.#revisionOf(key), text: draftTextOf(writes) };
+      const refusal = this.#drafts.submit(draft);
       if (refusal !== null) return refusal;
     }
-    const sizeBytes =
-      this.#sizeBytes -
-      documentBytes(key, existingDocument?.text ?? null) +
-      documentBytes(key, text);
-    const count = this.#documentsByKey.size + (existingDocument === undefined ? 1 : 0);
+    let [sizeBytes, count] = [this.#sizeBytes, this.#documentsByKey.size];
+    for (const { key, text } of changes) {
+      sizeBytes += documentBytes(key, text) - documentBytes(key, this.#textOf(key));
+      count += Number(text !== null) - Number(this.#documentsByKey.has(key));
+    }
     const { totalBytes, documents } = COLLECTION_LIMITS;
     if (sizeBytes > totalBytes || count > documents) return 'full';
     this.#sizeBytes = sizeBytes;
-    this.#drafts.forget(key);
-    this.#store(key, text);
+    for (const write of writes) this.#drafts.forget(write.key);
+    this.#store(changes);
     return 'written';
   }
 
-  #store(key: string, text: string | null): void {
+  #revisionOf(key: string): number {
+    return this.#documentsByKey.get(key)?.revision ?? 0;
+  }
+
+  #textOf(key: string): string | null {
+    return this.#documentsByKey.get(key)?.text ?? null;
+  }
+
+  /** Each change has a position of its own, and the last one is the revision of all. */
+  #store(changes: readonly Pick<DocumentWrite, 'key' | 'text'>[]): void {
     // Even before the first write, a log that a recovery replaced may have used revisions.
     this.#lastRevision ||= this.#forcedRecoveryCount() * RECOVERY_REVISION_GAP;
-    this.#lastRevision += 1;
-    const current = text === null ? null : { revision: this.#lastRevision, text };
-    this.#documentsByKey.delete(key);
-    if (current !== null) this.#documentsByKey.set(key, current);
-    this.onChange?.(key, current);
+    const revision = this.#lastRevision + changes.length;
+    for (const { key, text } of changes) {
+      this.#lastRevision += 1;
+      const current = text === null ? null : { revision, text };
+      this.#documentsByKey.delete(key);
+      if (current !== null) this.#documentsByKey.set(key, current);
+      this.onChange?.(key, current, this.#lastRevision);
+    }
   }
 
   /** Writes the last section of a snapshot, or nothing if no embedder has used documents. */
@@ -182,6 +217,14 @@ export class Collections {
 
 function compareBatchIds(a: BatchId, b: BatchId): number {
   return a.bootCount - b.bootCount || a.sequence - b.sequence;
+}
+
+/** Voters consent to a transaction as a whole, with its conditions. No document's JSON looks like this. */
+function draftTextOf(writes: readonly DocumentWrite[]): string | null {
+  if (writes.length === 1) return writes[0]?.text ?? null;
+  return writes
+    .map(({ key, ifRevision, text }) => `#${JSON.stringify(key)} ${ifRevision} ${text ?? ''}`)
+    .join('\n');
 }
 
 function documentBytes(key: string, text: string | null): number {
