@@ -29,8 +29,9 @@ export function noInboundBulkError(
   });
 }
 
-export function largePacketsError(peer: string, network: string): DwcpError {
-  const what = `the migration network ${network} carries small packets to ${peer}, but drops large ones`;
+export function largePacketsError(peer: string, network?: string): DwcpError {
+  const which = network === undefined ? 'network' : `migration network ${network}`;
+  const what = `the ${which} carries small packets to ${peer}, but drops large ones`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
     hint: 'Check that both hosts and every switch between them have the same MTU in that network.',
   });
@@ -56,6 +57,13 @@ export function noCallBackError(peer: string, own: HostPort): DwcpError {
 
 export function peerNotReadingError(peer: string): DwcpError {
   return linkLostError(peer, 'it is not reading from the control connection');
+}
+
+export function silenceError(peer: string, seconds: number): DwcpError {
+  const { code, message } = linkLostError(peer, `nothing was received for ${seconds} s`);
+  return new DwcpError(code, message, {
+    hint: 'The link reconnects automatically. Check the network and the agent on that host. If it answers pings, check that both hosts and every switch between them have the same MTU.',
+  });
 }
 
 export function linkLostError(peer: string, why: string): DwcpError {

@@ -1,7 +1,6 @@
 /**
- * Checks that a migration network carries large packets. A stream joins with small ones, so with a
- * wrong MTU it would look healthy and every migration would hang. On the other network, the TLS
- * handshake shows that fault.
+ * Checks that a network carries large packets. Connections open with small ones, often even those
+ * with TLS, so with a wrong MTU they look healthy and then hang.
  */
 import type { BandwidthProbe, BulkLink } from '../../ports/transport.ts';
 import type { LinkContext } from './messages.ts';
@@ -16,12 +15,13 @@ const RETRY_US = 3_000_000;
 
 export class LargePacketCheck {
   /** The last probe was lost. */
-  areDropped = false;
+  areDropped: boolean;
   readonly #bulk: BulkLink;
   #active: { readonly probe: BandwidthProbe; readonly untilUs: number } | null = null;
   #hasPassed = false;
 
-  constructor(bulk: BulkLink) {
+  constructor(bulk: BulkLink, wereDropped: boolean) {
+    this.areDropped = wereDropped;
     this.#bulk = bulk;
   }
 

@@ -30,9 +30,11 @@ import { CONTENT_CACHE_FEATURE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
   codecChangeRefusedError,
+  largePacketsError,
   linkLostError,
   peerNotReadingError,
   protocolViolationError,
+  silenceError,
 } from './errors.ts';
 import { LinkHandshakeFactory, type LinkOptions } from './handshake-factory.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
@@ -41,7 +43,7 @@ import type { PeerOptions } from './options.ts';
 import { LinkReportQueue } from './report-queue.ts';
 import { ReusableBulkLink } from './reusable-bulk-link.ts';
 import { LinkSession } from './session.ts';
-import { type NetworkOffers, StreamRouting } from './stream-routing.ts';
+import { type NetworkOffers, type SessionEnd, StreamRouting } from './stream-routing.ts';
 import { LinkStreams } from './streams.ts';
 
 const LIVENESS_CHECK_INTERVAL_US = 1_000_000;
@@ -73,6 +75,8 @@ export class Link {
   readonly #bulk: ReusableBulkLink;
   #session: LinkSession | null = null;
   #lastSessionNumber = 0;
+  /** Of the last session that was up. */
+  #lastSessionEnd: SessionEnd | null = null;
   /** The code of the last refusal that was logged since the link was up. */
   #loggedRefusalCode: string | null = null;
 
@@ -310,7 +314,12 @@ export class Link {
       { ...shared, key, bulk, agreement, isDialler: this.#isDialler },
       context.nowUs(),
     );
-    const routing = new StreamRouting(this.#options, bulk, streams);
+    const routing = new StreamRouting(
+      this.#options,
+      bulk,
+      streams,
+      agreement.peerRestarted ? null : this.#lastSessionEnd,
+    );
     session.established = { agreement, bulk, streams, routing };
     this.#routeStreams(session, { own: session.firstOffer, peer: agreement.peerNetwork }, context);
     this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
@@ -478,10 +487,7 @@ export class Link {
     if (session === null) return;
     const { silenceTimeoutMs } = this.#modeController.settings;
     if (nowUs - session.lastContactUs >= silenceTimeoutMs * 1000) {
-      return this.#fail(
-        linkLostError(this.#peer, `nothing was received for ${silenceTimeoutMs / 1e3} s`),
-        context,
-      );
+      return this.#fail(silenceError(this.#peer, silenceTimeoutMs / 1e3), context);
     }
     if (session.established === null || this.#endSessionIfRefused(session, context)) return;
     if (session.isPingDue(nowUs) && !session.ping(nowUs))
@@ -517,7 +523,11 @@ export class Link {
     this.#session = null;
     this.#modeController.end(context);
     session?.close(context);
-    this.#reportQueue.reportLinkDown(error, session?.isUp === true, context);
+    const droppedLargePackets = session?.established?.routing.dropsLargePackets === true;
+    if (session?.isUp) this.#lastSessionEnd = { droppedLargePackets };
+    const isExplained = droppedLargePackets && error.code === 'ERR_DWCP_PEER_UNREACHABLE';
+    const reason = isExplained ? largePacketsError(this.#peer) : error;
+    this.#reportQueue.reportLinkDown(reason, session?.isUp === true, context);
     if (this.#isDialler || this.#makesCalls) this.#dialler.scheduleDial(context);
   }
 }

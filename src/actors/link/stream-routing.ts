@@ -19,6 +19,10 @@ export interface NetworkOffers {
   readonly peer: NetworkOffer;
 }
 
+export interface SessionEnd {
+  readonly droppedLargePackets: boolean;
+}
+
 export class StreamRouting {
   /** The error of the last bulk stream that failed to join. */
   streamError: DwcpError | null = null;
@@ -26,9 +30,17 @@ export class StreamRouting {
   readonly #bulk: BulkLink;
   readonly #streams: LinkStreams;
   #offers: NetworkOffers = { own: NO_NETWORK, peer: NO_NETWORK };
+  readonly #lastSession: SessionEnd | null;
   #packetCheck: LargePacketCheck | null = null;
 
-  constructor(options: LinkOptions, bulk: BulkLink, streams: LinkStreams) {
+  /** `lastSession` is null unless the link has broken although neither agent restarted. */
+  constructor(
+    options: LinkOptions,
+    bulk: BulkLink,
+    streams: LinkStreams,
+    lastSession: SessionEnd | null,
+  ) {
+    this.#lastSession = lastSession;
     this.#options = options;
     this.#bulk = bulk;
     this.#streams = streams;
@@ -49,7 +61,12 @@ export class StreamRouting {
     );
     if (path.type === 'control' && this.#streams.path?.type === 'control') return null;
     this.stopProbing();
-    this.#packetCheck = path.type === 'migration' ? new LargePacketCheck(this.#bulk) : null;
+    // On the control connection's network, a wrong MTU first shows as a link that breaks.
+    const lastSession = path.type === 'control' ? this.#lastSession : null;
+    this.#packetCheck =
+      path.type === 'migration' || lastSession !== null
+        ? new LargePacketCheck(this.#bulk, lastSession?.droppedLargePackets ?? false)
+        : null;
     this.streamError = null;
     this.#streams.usePath(path, context);
     return path;
@@ -58,10 +75,16 @@ export class StreamRouting {
   /** For a link that has streams. Returns its problem, if it has one even so. */
   checkPackets(context: LinkContext): DwcpError | null {
     const { path } = this.#streams;
-    if (path?.type !== 'migration') return path?.type === 'none' ? path.error : null;
+    if (path?.type === 'none') return path.error;
     this.#packetCheck?.step(context);
-    const { id } = this.#options.peer;
-    return this.#packetCheck?.areDropped ? largePacketsError(id, path.network) : null;
+    if (!this.#packetCheck?.areDropped) return null;
+    const network = path?.type === 'migration' ? path.network : undefined;
+    return largePacketsError(this.#options.peer.id, network);
+  }
+
+  /** Whether the control connection's own network does. */
+  get dropsLargePackets(): boolean {
+    return this.#streams.path?.type === 'control' && this.#packetCheck?.areDropped === true;
   }
 
   whyNoStream(): DwcpError {

@@ -20,6 +20,8 @@ export class LinksNetwork extends SimTcp {
   refusedCongestion: string | null = null;
   /** Simulates a firewall that allows control channels and refuses bulk streams. */
   blocksBulk = false;
+  /** Whether probes arrive. Null: links cannot probe. */
+  carriesProbes: boolean | null = null;
   /** Keyed by the sending host. */
   readonly loads: Map<string, Load> = new Map();
 
@@ -98,6 +100,12 @@ export class LinksNetwork extends SimTcp {
       const ackedBytes = counted.reduce((sum, lane) => sum + lane.ackedBytes, 0);
       return { ...facts(...given), ackedBytes, idlePulls, busyUs: busyUs * counted.length };
     };
+    if (this.carriesProbes !== null) {
+      link.probe = (bytes) => ({
+        progress: () => ({ deliveredBytes: this.carriesProbes ? bytes : 0, rates: [] }),
+        close: () => {},
+      });
+    }
     link.tune = (tuning) =>
       tuning.congestionControl === this.refusedCongestion ? 'ENOENT' : tune(tuning);
     return link;
