@@ -213,7 +213,7 @@ test("a refused connection to the data port is reported with the kernel's error 
   const port = b.ports.bulkPort;
   assert.match(
     troubleOf(a)?.message ?? '',
-    new RegExp(`port ${port} could not be reached: .*ECONNREFUSED`),
+    new RegExp(`port ${port} could not be reached at .*ECONNREFUSED`),
   );
   assert.match(troubleOf(a)?.hint ?? '', new RegExp(`TCP port ${port} of b`));
   assert.match(troubleOf(b)?.message ?? '', new RegExp(`reached port ${port} of this host`));
