@@ -130,7 +130,8 @@ function definitionEventOf(
     return change(`protection ${after.wantsProtection ? 'on' : 'off'}`);
   if (!before.autostart !== !after.autostart)
     return change(`autostart ${after.autostart ? 'on' : 'off'}`);
-  return null;
+  const argsOf = ({ spec }: Definition): string => JSON.stringify('args' in spec && spec.args);
+  return argsOf(before) === argsOf(after) ? null : change("QEMU's arguments changed");
 }
 
 export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
