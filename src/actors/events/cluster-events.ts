@@ -7,8 +7,8 @@ import type { GroupMove } from '../../ports/placement.ts';
 import { clusterMoves } from '../../protocols/events/moves.ts';
 import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
+import type { Causes } from '../view/causes.ts';
 import type { NodeView } from '../view/view.ts';
-import type { Causes } from './causes.ts';
 
 interface EventsDependencies {
   readonly self: string;

@@ -7,7 +7,7 @@ import type { BootAction, HostKnowledge } from '../../protocols/vms/procedure.ts
 import { lastRunEnd } from '../../protocols/vms/restart/wanted.ts';
 import { hideSecrets } from '../definitions/secrets.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
-import type { Causes, KnownCause } from './causes.ts';
+import type { Causes, KnownCause } from '../view/causes.ts';
 
 export class EventNotes {
   readonly #causes: Causes;

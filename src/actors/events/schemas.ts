@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { EVENT_CHANNELS, EVENT_KINDS, type EventNote } from '../../ports/events.ts';
-import type { KnownCause } from './causes.ts';
+import type { KnownCause } from '../view/causes.ts';
 
 /** The wire has no null, and the log shortens a long text. */
 const text = z

@@ -6,7 +6,7 @@ import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import type { GroupMove } from '../../ports/placement.ts';
 import { MigrationMeter } from '../../protocols/forecast/migration-meter.ts';
 import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
-import type { Causes } from '../events/causes.ts';
+import type { Causes } from '../view/causes.ts';
 
 interface HistoryEntry {
   readonly status: MigrationStatus;

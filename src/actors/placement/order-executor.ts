@@ -17,12 +17,12 @@ import {
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
-import type { KnownCause } from '../events/causes.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import { newMigrationIds } from '../ids.ts';
 import { mismatchErrorOf } from '../migration/comparison.ts';
 import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeMessage } from '../node/messages.ts';
+import type { KnownCause } from '../view/causes.ts';
 import type { NodeView } from '../view/view.ts';
 import { toProblem } from '../view/view.ts';
 

@@ -25,10 +25,10 @@ import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
-import { Causes } from '../events/causes.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
+import { Causes } from './causes.ts';
 import { MigrationFlagTracker } from './migration-flag-tracker.ts';
 import { LocalVmProblems } from './vm-problems.ts';
 

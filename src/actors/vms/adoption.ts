@@ -20,11 +20,11 @@ import type { StartPlan } from '../../protocols/vms/boot.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import type { KnownCause } from '../events/causes.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { VmOffRecords } from '../node/custody/off-records.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import { mayAlreadyRunError } from '../node/migrations/admission.ts';
+import type { KnownCause } from '../view/causes.ts';
 import type { NodeView } from '../view/view.ts';
 
 /**

@@ -5,9 +5,9 @@ import type { EventKind } from '../../ports/events.ts';
 import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import type { AnswerTo } from '../call-wire.ts';
-import type { KnownCause } from '../events/causes.ts';
 import { causeSchema } from '../events/schemas.ts';
 import { amount, name, optional, vmNameSchema } from '../schemas.ts';
+import type { KnownCause } from '../view/causes.ts';
 import { writersSchema, writtenVolumesSchema } from './writers/schemas.ts';
 
 /** An operator's request, which one agent passes on to another. */

@@ -103,8 +103,15 @@ test('a migration has one event, with its result, and dwcp moves lists it', () =
     ['failed', 'stopped', 'moved'],
   );
   assert.deepEqual(moves.at(-1), {
-    ...{ migrationId: 'm3', vm: VM, from: 'a', to: 'b', memoryBytes: 4096 },
-    ...{ state: 'moved', ageMs: 3000, operator: 'ada', planId: null },
+    migrationId: 'm3',
+    vm: VM,
+    from: 'a',
+    to: 'b',
+    memoryBytes: 4096,
+    state: 'moved',
+    ageMs: 3000,
+    operator: 'ada',
+    planId: null,
   });
 });
 
