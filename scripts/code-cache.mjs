@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { Server } from '@grpc/grpc-js';
+import { adminMethods } from '../dist/src/agent/admin/methods.js';
 import { AdminServerCredentials } from '../dist/src/agent/admin/tls.js';
 import { CODE_CACHE, loadBundle, loadedFiles } from '../dist/src/cli/bundle-loader.js';
 import { createAuthority, issueNodeIdentity } from '../dist/src/identity/authority.js';
@@ -12,10 +13,22 @@ import { saveNodeIdentity } from '../dist/src/identity/files.js';
 
 const COMMANDS = [['--help'], ['status'], ['vm', 'list'], ['completion', 'bash', 'migrate', '']];
 
-/** Returns the configuration of a stand-in for an agent, which refuses every call as unknown. */
-async function startEmptyServer(directory) {
+/** Each call's answer takes from this the fields that it has. */
+const ANSWER = {
+  json: '[]',
+  guests: [{ workload: {} }],
+  peers: [{ rdma: {} }],
+  owners: [{}],
+  group: { consensus: {}, cluster: {} },
+  members: [{}],
+};
+
+/** Returns the configuration of a stand-in for an agent. */
+async function startServer(directory) {
   const identity = await issueNodeIdentity(await createAuthority(), 'a');
   const server = new Server();
+  const handlers = Object.keys(adminMethods).map((name) => [name, (_, done) => done(null, ANSWER)]);
+  server.addService(adminMethods, Object.fromEntries(handlers));
   const credentials = new AdminServerCredentials({ identity, onChange() {} });
   const port = await promisify(server.bindAsync.bind(server))('127.0.0.1:0', credentials);
   const { certFile, keyFile, caFile } = saveNodeIdentity(directory, identity);
@@ -31,7 +44,7 @@ identity: ${JSON.stringify({ certFile, keyFile, caFile })}
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-code-cache-'));
 process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
 const config = join(directory, 'agent.yaml');
-writeFileSync(config, await startEmptyServer(directory));
+writeFileSync(config, await startServer(directory));
 // Other variables could point the commands at a real agent.
 process.env = { DWCP_CONFIG: config };
 rmSync(dirname(CODE_CACHE), { recursive: true, force: true });

@@ -1,7 +1,8 @@
 // The reference of the agent's configuration. Keys, defaults and ranges come from the schema, and
 // a key without a description here is an error.
 import assert from 'node:assert/strict';
-import { leafPaths, parseAgentConfig } from '../../dist/src/agent/config.js';
+import { parseAgentConfig } from '../../dist/src/agent/config.js';
+import { leafPaths } from '../../dist/src/agent/config-document.js';
 import { agentConfigSchema } from '../../dist/src/agent/config-schema.js';
 import { SETTINGS } from '../../dist/src/protocols/settings/table.js';
 import { PARSE_OPTIONS } from '../../dist/src/util/input/validate.js';
@@ -158,7 +159,7 @@ const SECTIONS = {
 export function configurationPage() {
   const overridable = Object.keys(SETTINGS).filter((key) => SETTINGS[key].hostOption !== null);
   const described = [...Object.values(SECTIONS).flatMap(Object.keys), ...overridable];
-  const known = leafPaths().map((path) => path.join('.'));
+  const known = leafPaths(agentConfigSchema).map((path) => path.join('.'));
   assert.deepEqual(
     described.sort(),
     known.sort(),

@@ -26,6 +26,7 @@ import {
 } from '../ports/vmm/host.ts';
 import { subnetSchema } from '../protocols/libvirt/allow/subnets.ts';
 import { address, byteAmount, flag, keyword, nodeId, path } from '../util/input/schemas.ts';
+import { connectionSchema } from './config-connection.ts';
 import { WEB_UI_ACTIONS } from './web-ui/permissions.ts';
 
 export type AgentConfig = z.output<typeof agentConfigSchema>;
@@ -139,28 +140,8 @@ export const agentConfigSchema = z.strictObject({
       hook: NETWORK_OPTIONS.hook.default([...DEFAULT_NETWORK.hook]),
     })
     .prefault({}),
-  identity: z.strictObject({
-    certFile: path,
-    keyFile: path,
-    caFile: path,
-    /**
-     * Lists peers to refuse even though our CA signed their certificates. SIGHUP reloads all
-     * identity files.
-     */
-    revokedFile: path.optional(),
-    /**
-     * The CA's certificate revocation list (CRL). The agent also reloads it whenever it changes.
-     */
-    crlFile: path.optional(),
-    renew: flag.optional(),
-  }),
-  admin: z
-    .strictObject({
-      listen: address.default({ host: '127.0.0.1', port: 7002 }),
-      /** Certificate names that may administer this agent, besides its own. */
-      operators: z.array(nodeId).max(100).default([]),
-    })
-    .prefault({}),
+  identity: connectionSchema.shape.identity,
+  admin: connectionSchema.shape.admin,
   metrics: z
     .strictObject({
       listen: address.default({ host: '127.0.0.1', port: 7003 }),

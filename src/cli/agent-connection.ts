@@ -38,20 +38,35 @@ export async function withAgent<T>(
   options: ConnectionOptions,
   use: (client: AdminClient) => Promise<T>,
 ): Promise<T> {
-  const client = await connect(options);
+  const configFile = configFileOf(options);
+  const client = await connect(options, configFile);
   try {
     return await use(client);
+  } catch (error) {
+    // A mistake elsewhere in the file may be why the agent does not run.
+    const isUnreachable = error instanceof DwcpError && error.code === 'ERR_DWCP_PEER_UNREACHABLE';
+    if (isUnreachable && configFile !== null) await loadConfig(configFile);
+    throw error;
   } finally {
     client.close();
   }
 }
 
-async function connect(options: ConnectionOptions): Promise<AdminClient> {
+/** An operator's own certificate may be for any agent, so the local one's name is not expected. */
+function configFileOf({ config, cert, key, ca }: ConnectionOptions): string | null {
+  return (cert ?? key ?? ca) === undefined ? findConfigFile(config) : (config ?? null);
+}
+
+async function connect(
+  options: ConnectionOptions,
+  configFile: string | null,
+): Promise<AdminClient> {
   const { cert, key, ca } = options;
-  // An operator's own certificate may be for any agent, so the local one's name is not expected.
-  const configFile =
-    (cert ?? key ?? ca) === undefined ? findConfigFile(options.config) : options.config;
-  const config = typeof configFile === 'string' ? await loadConfig(configFile) : null;
+  const { loadConnectionConfig } = await import('../agent/config-connection.ts');
+  const config =
+    configFile === null
+      ? null
+      : (loadConnectionConfig(configFile) ?? (await loadConfig(configFile)));
   const identityFiles =
     cert !== undefined && key !== undefined && ca !== undefined
       ? { certFile: cert, keyFile: key, caFile: ca }

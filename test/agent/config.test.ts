@@ -5,7 +5,9 @@ import { pino } from 'pino';
 import { parse as parseYaml } from 'yaml';
 import { overridesIn } from '../../src/actors/settings/settings.ts';
 import { nodeOptions } from '../../src/agent/agent.ts';
-import { leafPaths, parseAgentConfig, variableName } from '../../src/agent/config.ts';
+import { parseAgentConfig } from '../../src/agent/config.ts';
+import { leafPaths, variableName } from '../../src/agent/config-document.ts';
+import { agentConfigSchema } from '../../src/agent/config-schema.ts';
 import { SETTINGS } from '../../src/protocols/settings/table.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { MODE_RULES } from './samples.ts';
@@ -58,7 +60,7 @@ test('a minimal file gets documented defaults', () => {
 test('the example configuration in docs lists every key, and its default values match the real defaults', () => {
   const text = readFileSync(new URL('../../../docs/agent.example.yaml', import.meta.url), 'utf8');
   const example = parseYaml(text) as Record<string, unknown>;
-  const named = leafPaths().filter((keys) => {
+  const named = leafPaths(agentConfigSchema).filter((keys) => {
     const value = keys.reduce<unknown>((at, key) => (at as Record<string, unknown>)[key], example);
     return value === undefined;
   });

@@ -6,7 +6,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { Command } from 'commander';
-import { leafPaths } from '../../src/agent/config.ts';
+import { leafPaths } from '../../src/agent/config-document.ts';
+import { agentConfigSchema } from '../../src/agent/config-schema.ts';
 import { collectAgentMetrics } from '../../src/agent/metrics.ts';
 import { buildProgram } from '../../src/cli/main.ts';
 import { FakeNode } from '../agent/fake-node.ts';
@@ -60,7 +61,7 @@ function metricNames(): string[] {
 const presentNames: readonly string[] = [
   ...(await exportNames()),
   ...commandNames(buildProgram(), 'command'),
-  ...leafPaths().map((path) => `config ${path.join('.')}`),
+  ...leafPaths(agentConfigSchema).map((path) => `config ${path.join('.')}`),
   ...metricNames(),
 ];
 

@@ -1,6 +1,5 @@
 /** Converts placement plans between the node's types and the admin service's messages. */
 import { type admin, dwcp } from '#wire';
-import { clusterMigrationSchema } from '../../actors/placement/schemas.ts';
 import type {
   GroupMoves,
   HostRefusal,
@@ -29,7 +28,12 @@ export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): Pla
   return narrowToUnions({ type, subject, ...Object.fromEntries(givenOptions) });
 }
 
-export function migrationsFromWire({ moves: migrations, silent }: admin.Moves): GroupMoves {
+export async function migrationsFromWire({
+  moves: migrations,
+  silent,
+}: admin.Moves): Promise<GroupMoves> {
+  // Every command loads this file, and only this one needs these schemas.
+  const { clusterMigrationSchema } = await import('../../actors/placement/schemas.ts');
   return { moves: migrations.map((migration) => clusterMigrationSchema.parse(migration)), silent };
 }
 
