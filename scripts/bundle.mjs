@@ -25,6 +25,12 @@ function omitDevelopmentCommands({ kind, path, resolveDir }) {
   return kind === 'dynamic-import' && isOmitted ? { external: true } : undefined;
 }
 
+/** For `import()` of a CommonJS package, esbuild provides only the default export. Node provides all. */
+async function reexportByName({ path }) {
+  const names = Object.keys(await import(path)).filter((name) => /^[a-z]\w*$/i.test(name));
+  return { contents: `export { ${names.join(', ')} } from '${path}';`, resolveDir: root };
+}
+
 function adaptModule({ path }) {
   if (!path.startsWith(join(root, 'dist/'))) return undefined;
   const location = `new URL(${JSON.stringify(relative(outdir, path))}, __bundleUrl).href`;
@@ -82,6 +88,12 @@ const { outputFiles, metafile } = await build({
       name: 'dwcp',
       setup({ onLoad, onResolve }) {
         onResolve({ filter: /\b(?:bench|sim|demo)\// }, omitDevelopmentCommands);
+        onResolve({ filter: /^[^.]/ }, ({ kind, path }) =>
+          kind === 'dynamic-import' && BUNDLED_PACKAGES.includes(path)
+            ? { path, namespace: 'named' }
+            : undefined,
+        );
+        onLoad({ filter: /./, namespace: 'named' }, reexportByName);
         onLoad({ filter: /\.js$/ }, adaptModule);
       },
     },

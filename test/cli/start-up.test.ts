@@ -57,3 +57,9 @@ for (const { args, kibMax } of BUDGETS) {
     assert.ok(kib <= kibMax, `${kib} KiB: load what only some commands need with "await import"`);
   });
 }
+
+test('a bundled package that a command imports on demand has its named exports', () => {
+  const args = [join(checkout, 'bin/dwcp.js'), 'config', 'show', config];
+  const output = execFileSync(process.execPath, args, { env: { DWCP_NO_SETUP: '1' } });
+  assert.match(String(output), /^id: a$/m);
+});
