@@ -16,6 +16,7 @@ import type { AgentConfig } from './config.ts';
 import { logEvents } from './log/events.ts';
 import { logQuorumChanges } from './log/quorum.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
+import { nodeOptions } from './node-options.ts';
 import { watchFlagsFile } from './rollout/flags-file.ts';
 import { WebUiAccess } from './web-ui/access.ts';
 
@@ -122,56 +123,6 @@ function followCertificateReloads(node: DwcpNode, credentials: Credentials, logg
       );
     }
   });
-}
-
-export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptions {
-  const { mode, modeRules, streams, chunkBytes, windowBytes, congestionControl, maxBandwidth } =
-    config.link;
-  return {
-    id: config.id,
-    listen: config.listen,
-    advertise: config.advertise,
-    advertiseBulkPort: config.advertiseBulkPort,
-    peers: config.peers.map(({ id, address, trustedNetwork }) => {
-      return { id, ...address, ...(trustedNetwork === undefined ? {} : { trustedNetwork }) };
-    }),
-    encryption: config.link.encryption,
-    cipher: config.link.cipher,
-    group: config.group,
-    dataDir: config.dataDir,
-    labels: config.labels,
-    memoryOvercommit: config.memoryOvercommit,
-    placement: config.placement,
-    network: config.network,
-    fencing: config.fencing,
-    shutdown: config.shutdown,
-    identity: config.identity,
-    bulkPort: config.bulkPort,
-    linkMode: mode,
-    linkModeRules: modeRules,
-    streams,
-    threads: config.link.threads,
-    chunkBytes,
-    windowBytes,
-    congestionControl,
-    transport: config.link.transport,
-    requireTransport: config.link.requireTransport,
-    maxBandwidth,
-    maxConcurrentMigrations: config.migrations.concurrent,
-    resumeGraceMs: config.migrations.resumeGraceMs,
-    throttlePercentMax: config.migrations.throttlePercentMax,
-    allowPostcopy: config.migrations.allowPostcopy,
-    directUnderKvm: config.migrations.directUnderKvm,
-    diskReferences: config.migrations.diskReferences,
-    maxCpuPercent: config.migrations.maxCpuPercent,
-    migrationBandwidth: config.migrations.maxBandwidth,
-    migrationNetwork: config.migrations.network,
-    qemu: config.qemu,
-    libvirt: config.libvirt,
-    guardSocket: config.guardSocket,
-    ...(config.cache === null ? {} : { contentCache: config.cache }),
-    logger,
-  };
 }
 
 function makeDataDirectory(path: string): void {

@@ -3,13 +3,13 @@
  * agent is running.
  */
 import { pino } from 'pino';
-import { checkCertificateNodeId } from '../actors/assembly/start.ts';
 import { validateNodeOptions } from '../actors/options/accept.ts';
+import { checkCertificateNodeId } from '../actors/options/certificate.ts';
 import { parseFlagRules } from '../actors/rollout/schemas.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { expiryWarnings } from '../identity/expiry.ts';
-import { nodeOptions } from './agent.ts';
 import type { AgentConfig } from './config.ts';
+import { nodeOptions } from './node-options.ts';
 import { watchFlagsFile } from './rollout/flags-file.ts';
 
 /** Returns warnings. Throws the same `DwcpError` that starting the agent would throw. */

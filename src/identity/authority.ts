@@ -7,14 +7,10 @@ import { DwcpError } from '../util/errors.ts';
 import { checkNodeId, nodeUri } from './node-id.ts';
 import { loadX509 } from './x509.ts';
 
-const x509 = loadX509();
-
 export const SIGNING_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;
 const AUTHORITY_VALIDITY_DAYS = 3650;
 export const NODE_VALIDITY_DAYS = 825;
-/** The CA signs certificates and CRLs. */
-const AUTHORITY_KEY_USAGES = x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign;
 
 export interface Authority {
   readonly certificatePem: string;
@@ -30,6 +26,7 @@ export interface NodeIdentity {
 }
 
 export async function createAuthority(): Promise<Authority> {
+  const x509 = loadX509();
   const keys = await generateKeys();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     ...validityPeriod(AUTHORITY_VALIDITY_DAYS),
@@ -38,7 +35,10 @@ export async function createAuthority(): Promise<Authority> {
     signingAlgorithm: SIGNING_ALGORITHM,
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
-      new x509.KeyUsagesExtension(AUTHORITY_KEY_USAGES, true),
+      new x509.KeyUsagesExtension(
+        x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign,
+        true,
+      ),
       await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
@@ -70,6 +70,7 @@ export async function signNodeCertificate(
   spki: Uint8Array,
 ): Promise<string> {
   checkNodeId(nodeId);
+  const x509 = loadX509();
   const issuer = new x509.X509Certificate(authority.certificatePem);
   const signingKey = await importSigningKey(authority.privateKeyPem);
   const certificate = await x509.X509CertificateGenerator.create({
@@ -111,12 +112,12 @@ export function validityPeriod(days: number): { notBefore: Date; notAfter: Date 
 
 async function keyToPem(keys: webcrypto.CryptoKeyPair): Promise<string> {
   const bytes = await webcrypto.subtle.exportKey('pkcs8', keys.privateKey);
-  return `${x509.PemConverter.encode(bytes, 'PRIVATE KEY')}\n`;
+  return `${loadX509().PemConverter.encode(bytes, 'PRIVATE KEY')}\n`;
 }
 
 export async function importSigningKey(pem: string): Promise<webcrypto.CryptoKey> {
   try {
-    const bytes = x509.PemConverter.decodeFirst(pem);
+    const bytes = loadX509().PemConverter.decodeFirst(pem);
     return await webcrypto.subtle.importKey('pkcs8', bytes, SIGNING_ALGORITHM, false, ['sign']);
   } catch (cause) {
     throw new DwcpError(

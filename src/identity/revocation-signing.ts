@@ -19,7 +19,6 @@ import {
 } from './revocation-list.ts';
 import { loadX509 } from './x509.ts';
 
-const x509 = loadX509();
 const DAY_MS = 86_400_000;
 /** Allows for hosts whose clocks run behind. */
 const EXPIRED_SERIAL_RETENTION_DAYS = 30;
@@ -132,6 +131,7 @@ interface RevocationListFields {
 }
 
 async function signCrl(authority: Authority, fields: RevocationListFields): Promise<string> {
+  const x509 = loadX509();
   const certificate = new x509.X509Certificate(authority.certificatePem);
   const keyUsages = certificate.getExtension(x509.KeyUsagesExtension)?.usages;
   if (keyUsages !== undefined && (keyUsages & x509.KeyUsageFlags.cRLSign) === 0) {
@@ -155,6 +155,7 @@ function crlExtensions(number: bigint, authority: Certificate): Extension[] {
   // A set top bit would make the DER integer negative.
   const body = (bytes[0] ?? 0) < 0x80 ? bytes : Buffer.concat([Buffer.of(0), bytes]);
   const der = Buffer.concat([Buffer.of(2, body.length), body]);
+  const x509 = loadX509();
   const keyId = authority.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const keyIdExtensions =
     keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId, false)];

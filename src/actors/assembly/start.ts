@@ -24,13 +24,14 @@ import { ownAddressIn } from '../../system/own-address.ts';
 import { lastResolvedAddressOf, resolveHost } from '../../transports/host-names.ts';
 import { FileStateStore } from '../../transports/state/file-state-store.ts';
 import type { SharedPortAlpnService } from '../../transports/tls-control.ts';
-import { DwcpError } from '../../util/errors.ts';
+import type { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import { encryptionPolicy } from '../link/encryption.ts';
 import { rdmaPlan } from '../link/rdma.ts';
 import type { Hypervisors } from '../node/search.ts';
 import { validateNodeOptions } from '../options/accept.ts';
+import { checkCertificateNodeId } from '../options/certificate.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/capacity-gauge.ts';
 import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
@@ -226,22 +227,6 @@ interface OpenedNode {
   readonly options: StartNodeOptions;
   readonly credentials: Credentials;
   readonly storage: NodeStorage;
-}
-
-/**
- * Refuses a certificate that belongs to another node id. Peers would reject it, with a less helpful
- * error.
- */
-export function checkCertificateNodeId(
-  { id, identity }: StartNodeOptions,
-  credentials: Credentials,
-): void {
-  const { nodeId } = credentials.identity;
-  if (nodeId === id) return;
-  const what = `the TLS certificate does not match the configured name of this host: ${identity.certFile} is the certificate of "${nodeId}", not "${id}"`;
-  throw new DwcpError('ERR_DWCP_IDENTITY', what, {
-    hint: `Issue one with: dwcp keys issue ${id}`,
-  });
 }
 
 /**
