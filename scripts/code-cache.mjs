@@ -11,7 +11,14 @@ import { CODE_CACHE, loadBundle, loadedFiles } from '../dist/src/cli/bundle-load
 import { createAuthority, issueNodeIdentity } from '../dist/src/identity/authority.js';
 import { saveNodeIdentity } from '../dist/src/identity/files.js';
 
-const COMMANDS = [['--help'], ['status'], ['vm', 'list'], ['completion', 'bash', 'migrate', '']];
+const COMMANDS = [
+  ['--help'],
+  ['status'],
+  ['status', '--agent', '127.0.0.1:0'],
+  ['events'],
+  ['vm', 'list'],
+  ['completion', 'bash', 'migrate', ''],
+];
 
 /** Each call's answer takes from this the fields that it has. */
 const ANSWER = {

@@ -72,7 +72,8 @@ function addListCommand(vm: Command): void {
       unmanagedLines: await unmanagedDomainLines(client, options),
     }));
     const { guests, owners, vmProblems } = status;
-    const ownerOf = (name: string): VmOwner | null => owners.find(({ vm }) => vm === name) ?? null;
+    const ownerByVm = new Map(owners.map((owner) => [owner.vm, owner]));
+    const ownerOf = (name: string): VmOwner | null => ownerByVm.get(name) ?? null;
     const survivalByVm = new Map(status.survival.map((each) => [each.vm, each]));
     const undecidedMigrations = migrations.filter(({ phase }) => phase === 'outcomeUnknown');
     const rows = guests.map((guest) => [
