@@ -66,7 +66,7 @@ export type {
   StateSummary,
 } from './ports/group/shared-state.ts';
 export type { DiskCopyOptions, DiskDescription, DiskPolicy } from './ports/guest-description.ts';
-export type { GuestKind, ProcessKind } from './ports/guest-kinds.ts';
+export type { ProcessKind, RunningKind as GuestKind } from './ports/guest-kinds.ts';
 export type {
   GuestHandle,
   MemoryPath,

@@ -1,8 +1,10 @@
 /** What a scenario can configure about its simulated agents, and the defaults. */
+
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { BASE_PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
 import type { PeerProtocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
+import type { StoppedVmHost } from '../../src/ports/stopped-vm.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
 import type { VmHostServices } from '../../src/ports/vms.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
@@ -14,6 +16,8 @@ import { NO_VM_PORTS } from './no-vm-ports.ts';
 import type { RecordStep } from './observed-storage.ts';
 
 export interface AgentOptions {
+  /** By default, only a stopped VM without files can migrate. */
+  readonly stoppedVms?: (host: SimHost) => StoppedVmHost;
   readonly streams: number;
   readonly windowBytes: number;
   readonly chunkBytes: number;

@@ -1,5 +1,6 @@
 import { type SpawnedNode, spawnNode } from '../../src/actors/assembly/spawn.ts';
 import type { PeerAddress } from '../../src/api.ts';
+import { StoppedHypervisor } from '../../src/hypervisors/stopped/hypervisor.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { isTemporaryRecord } from '../../src/storage/records.ts';
@@ -16,6 +17,7 @@ import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { startLibvirtDriver } from '../hypervisor/libvirt/driver.ts';
 import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
 import { dataDirOf } from '../hypervisor/record-files.ts';
+import { simStoppedVmHost } from '../hypervisor/stopped.ts';
 import { simPbftDependencies } from '../pbft/dependencies.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
@@ -153,10 +155,12 @@ export class SimAgents {
     const guests = this.guests(host);
     const { streams, windowBytes, chunkBytes, modeRules, protocols, voters, strangers, onLog } =
       this.#options;
+    const { stoppedVms = simStoppedVmHost } = this.#options;
     const peers = this.peersOf(host);
     const hypervisors = new Map<GuestKind, Hypervisor>([
       ['memory', new MemoryHypervisorModel(guests)],
       ['qemu', simQemuHypervisor(guests)],
+      ['stopped', new StoppedHypervisor({ host: stoppedVms(host), clock: host.clock })],
     ]);
     const libvirt = this.#options.libvirt(host);
     const driver = libvirt && startLibvirtDriver(libvirt);

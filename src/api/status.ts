@@ -82,6 +82,8 @@ export interface MigrationReceipt extends PageClasses {
   readonly totalMs: number;
   /** The downtime: how long the VM was paused for the switchover. */
   readonly stoppedMs: number;
+  /** The VM was stopped, and still is. Only its files were sent. */
+  readonly isStopped?: boolean;
   /** How long the VM was throttled so that the migration converges; 0 if it was not. */
   readonly throttledMs: number;
   /** The share of its CPU time that the throttle was set to take meanwhile, on average. */

@@ -93,9 +93,11 @@ export function describeMigrationCheck(check: MoveCheck): string {
   const { guest, from, to, memoryReason, disks, dirtyBytesPerSec } = check;
   const dirtyRateSuffix =
     dirtyBytesPerSec === null ? '' : `; the guest writes ${formatRate(dirtyBytesPerSec)}`;
+  const dataPath =
+    memoryReason === null ? 'direct path (shared RAM)' : `QEMU's migration stream: ${memoryReason}`;
   return [
     `${guest} can move ${from} -> ${to}${check.wouldWait ? ', after other migrations have finished' : ''}`,
-    `memory  ${memoryReason === null ? 'direct path (shared RAM)' : `QEMU's migration stream: ${memoryReason}`}`,
+    `memory  ${check.isStopped ? 'none: the VM is stopped' : dataPath}`,
     ...disks.map(({ name, usedBytes }) => `disk    ${name}, ${formatBytes(usedBytes)}`),
     `size    ${formatBytes(check.totalBytes)} before compression${dirtyRateSuffix}`,
     `time    ${describeExpectedDuration(check)}`,

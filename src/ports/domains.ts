@@ -193,7 +193,7 @@ export interface LocalLibvirt {
   read(name: string, done: Completion<LocalDomain | null>): void;
   define(xml: string, done: Completion<void>): void;
   /** Keeps disks, NVRAM and TPM state. Saved memory, and a definition other than `spec`, are set aside. */
-  undefine(name: string, spec: DomainSpec, done: Completion<void>): void;
+  undefine(name: string, spec: Pick<DomainSpec, 'xml'>, done: Completion<void>): void;
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
   readonly declareSharedDisks?:

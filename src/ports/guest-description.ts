@@ -42,7 +42,8 @@ export type DiskPolicy = (typeof DISK_POLICIES)[number];
 export interface DiskCopyOptions {
   /**
    * The policy for disks not declared shared. `copy` copies them. `auto` copies those that the destination
-   * does not provably share. `shared`, the default, refuses a VM that writes to such a disk.
+   * does not provably share. `shared` refuses a VM that writes to such a disk. The default is `shared`, and
+   * `auto` for a stopped VM.
    */
   readonly disks?: DiskPolicy;
   /** Overrides of `disks`, keyed by disk name: `copy`, `shared`, or an absolute target path at the destination. */

@@ -5,11 +5,13 @@
  * Whether memory is compared before or after the switchover is not in this table, because that can
  * differ between two migrations of one VM: see `comparesBefore` in `vmm/stream.ts`.
  */
-export const GUEST_KINDS = ['memory', 'qemu', 'libvirt'] as const;
-/** `memory` is the built-in test VM, and `libvirt` is a QEMU that libvirt runs. */
+export const GUEST_KINDS = ['memory', 'qemu', 'libvirt', 'stopped'] as const;
+/** A VM of any kind is `stopped` while it migrates without a process. */
 export type GuestKind = (typeof GUEST_KINDS)[number];
+/** `memory` is the built-in test VM, and `libvirt` is a QEMU that libvirt runs. */
+export type RunningKind = Exclude<GuestKind, 'stopped'>;
 /** The kinds in the public API, on which programs may switch. A domain is a `qemu` there. */
-export type ProcessKind = Exclude<GuestKind, 'libvirt'>;
+export type ProcessKind = Exclude<RunningKind, 'libvirt'>;
 
 export interface GuestAbilities {
   /** The VM can run at its destination before all of its memory has arrived. */
@@ -26,4 +28,5 @@ export const ABILITIES_BY_GUEST_KIND: Readonly<Record<GuestKind, GuestAbilities>
   memory: { postcopy: false, canReattach: true },
   qemu: { postcopy: true, canReattach: false },
   libvirt: { postcopy: false, canReattach: false },
+  stopped: { postcopy: false, canReattach: false },
 };

@@ -80,6 +80,8 @@ export interface MoveCheck {
    */
   readonly memory: MemoryPath['dataPath'];
   readonly memoryReason: string | null;
+  /** The VM is stopped, so no memory would be sent. */
+  readonly isStopped?: boolean;
   /** The disks that would be copied. */
   readonly disks: readonly DiskDescription[];
   /** Absent if no disk would be copied. */

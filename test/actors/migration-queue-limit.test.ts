@@ -11,6 +11,7 @@ test("a request to change a queued migration's bandwidth limit returns only afte
   const view = {
     recoveredMigrationIds: new Set(),
     guests: new Map(),
+    heldStoppedVms: new Set(),
     links: new Map(),
     publish: () => {},
   };

@@ -32,6 +32,7 @@ export function startMigration(
       guestName: validateGuestName(guestName),
       options: validateMigrateOptions(options),
       mayWait: true,
+      mayBeStopped: true,
       done,
     }));
   const done = runCancellable(migrate, { signal, timeoutMs }, cancel);

@@ -7,15 +7,20 @@ import { withMountChecks } from '../../hypervisors/host/mounts.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
 import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
+import { StoppedDomainDriver } from '../../hypervisors/libvirt/real/stopped-vm.ts';
 import { memoryHypervisor } from '../../hypervisors/memory/memory-guest.ts';
 import { whyVmSharesAgentCgroup } from '../../hypervisors/process/control-group.ts';
 import {
   createQemuCapabilityProbe,
   hostArchitectureAndCpus,
 } from '../../hypervisors/qemu/cpu/host-machine.ts';
+import { stoppedQemuDriver } from '../../hypervisors/qemu/disks/stopped-vm.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu/driver/qemu-guest.ts';
+import { StoppedHypervisor } from '../../hypervisors/stopped/hypervisor.ts';
+import { realStoppedVmHost } from '../../hypervisors/stopped/real/host.ts';
 import { committableWithHugePagesBytes } from '../../hypervisors/vmm/host/free-memory.ts';
 import { allocateFile } from '../../native.ts';
+import type { LocalLibvirt } from '../../ports/domains.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
 import type { RaftLog } from '../../protocols/raft/log-storage.ts';
 import { DiskReserve } from '../../storage/disk-reserve.ts';
@@ -62,9 +67,24 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
   const libvirt = new LibvirtHypervisor(domainHost);
   const canRunDomains = (): boolean =>
     hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
+  const localLibvirtOf = (settings: StartNodeOptions): LocalLibvirt =>
+    realLocalLibvirt(settings, {
+      ...domainHost,
+      declareSharedDisks: (id, sharedDisks) => libvirt.declareSharedDisks(id, sharedDisks),
+      retryOrphanCleanup: () => libvirt.retryOrphanCleanup(),
+      attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
+    });
+  const clock = systemClock();
+  const imageHost = { dataDir, qemu: qemu ?? DEFAULT_QEMU };
+  const stoppedVms = realStoppedVmHost({
+    ...imageHost,
+    clock,
+    qemuDriver: stoppedQemuDriver(imageHost),
+    libvirtDriver: new StoppedDomainDriver(domainHost, localLibvirtOf(options)),
+  });
   const reserve = new DiskReserve(dataDir, allocateFile);
   return {
-    clock: systemClock(),
+    clock,
     random: systemRandom(),
     bulk: createNativeBulkTransport({
       contentCache: contentCache === undefined ? null : openContentCache(contentCache),
@@ -75,16 +95,9 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
       ['memory', memoryHypervisor({ dataDir, memoryOvercommit })],
       ['qemu', withMountChecks(qemuHypervisor(options), dataDir)],
       ['libvirt', withMountChecks(libvirt, dataDir)],
+      ['stopped', new StoppedHypervisor({ host: stoppedVms, clock })],
     ]),
-    makeVmPorts: (accepted) => ({
-      ...realVmPorts(accepted),
-      domains: realLocalLibvirt(accepted, {
-        ...domainHost,
-        declareSharedDisks: (id, sharedDisks) => libvirt.declareSharedDisks(id, sharedDisks),
-        retryOrphanCleanup: () => libvirt.retryOrphanCleanup(),
-        attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
-      }),
-    }),
+    makeVmPorts: (accepted) => ({ ...realVmPorts(accepted), domains: localLibvirtOf(accepted) }),
     solver: (model, done) =>
       completeFromPromise(() => solveWithHighs(model, SOLVER_TIME_LIMIT_SECONDS), done),
     reserve,

@@ -352,6 +352,7 @@ export class RunningNode implements DwcpNode {
     const command = (done: Completion<MoveCheck>): NodeMessage => ({
       type: 'dryRun',
       step: 'begin',
+      mayBeStopped: true,
       id: newMigrationIds(this.#node.random).migrationId,
       guestName: validateGuestName(guestName),
       options: validateMigrateOptions(options),

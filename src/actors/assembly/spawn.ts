@@ -42,6 +42,7 @@ import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
 import { type StartChecks, VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
+import { stoppedVmAccess } from '../vms/stopped-vms.ts';
 import { VOLUME_CALLS } from '../volumes/requests.ts';
 import { HostVolumes } from '../volumes/volumes.ts';
 import { linksOptions } from './link-options.ts';
@@ -137,7 +138,10 @@ function spawnActors(
     new HostVolumes(host, dependencies.vms.volumes, { ...commonDependencies, warn });
   const hasJoinedOtherCluster = (): boolean =>
     !!formerIdentity && !hasHadClusterIdentity(log.machine, formerIdentity);
+  const inspectStoppedVm = dependencies.hypervisors.get('stopped')?.inspect;
+  const vmParts = (): { vms: VmSubsystem; adoption: VmAdopter } => ({ vms, adoption });
   const state = {
+    stoppedVms: inspectStoppedVm && stoppedVmAccess(inspectStoppedVm, vmParts),
     view,
     ownership,
     volumes,
@@ -358,6 +362,7 @@ function spawnNodeActor(
     | 'isLeaseOverdue'
     | 'isBeingAdopted'
     | 'checkRules'
+    | 'stoppedVms'
   >,
   onDemandLinks: OnDemandLinks,
 ): Pick<SpawnedNode, 'actor'> & { readonly offRecords: VmOffRecords } {

@@ -45,7 +45,7 @@ export function* describeForMigration(
   options: OptionsWithDefaults & Pick<MigrationRequestOptions, 'mayGoDirect' | 'nvramNeighbor'>,
   host: MigrationHostSettings,
 ): Steps<DescriptionForMigration> {
-  const { vmm } = guest;
+  const vmm = guest.vmm ?? guest.stopped;
   if (!vmm) return guest.description;
   const describe = (mayPostcopy: boolean): Steps<GuestDescription> =>
     call((done) => {
@@ -102,7 +102,8 @@ export function buildMigrationParameters(
     launch,
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
     resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : settings['migrations.resumeGraceMs'],
-    verify: options.verify ?? 'after',
+    // A stopped VM has no downtime to spare by comparing after the commit.
+    verify: kind === 'stopped' && options.verify !== 'off' ? 'strict' : (options.verify ?? 'after'),
     allowPostcopy: postcopyError === null && (options.allowPostcopy ?? isPostcopyDefault),
     ...(disks.length === 0 ? {} : { disks }),
     ...(options.hold ? { isHeld: true } : {}),

@@ -39,6 +39,18 @@ const PHASES_AFTER_DOWNTIME: ReadonlySet<SourcePhase> = new Set([
   'finished',
 ]);
 
+/** These replace what the state machine says about memory and pauses. */
+const STOPPED_VM_REASONS: Readonly<Partial<Record<SourcePhase, string>>> = {
+  precopy: 'sending the files of the stopped VM',
+  stopAndCopy: 'all files are sent',
+  awaitLoaded: 'the destination is writing the files to its storage',
+  strictVerify: 'comparing the files with their copies',
+  freezing: 'checking that the VM has not changed',
+  committed: 'the destination owns the VM',
+  releasing: 'the destination owns the VM',
+  settling: 'the VM stays stopped',
+};
+
 export class SourceReportBuilder {
   readonly receivedWarnings: ReceivedWarnings;
   readonly #options: SourceSessionOptions;
@@ -82,6 +94,7 @@ export class SourceReportBuilder {
     const { vmPausedAtUs, phase } = this.#machine;
     if (vmPausedAtUs === null || this.#downtimeMs !== 0 || !PHASES_AFTER_DOWNTIME.has(phase))
       return;
+    if (this.#options.parameters.guestKind === 'stopped') return;
     this.#downtimeMs = (nowUs - vmPausedAtUs) / 1000;
     const requestedUs = this.#machine.hold?.cutoverRequestedAtUs ?? null;
     if (requestedUs !== null) this.#cutoverDurationMs = (nowUs - requestedUs) / 1000;
@@ -150,6 +163,7 @@ export class SourceReportBuilder {
       ],
       notes: this.receivedWarnings.notes,
       ...summarizeVerification(verification, this.#machine.isPostcopy),
+      ...(parameters.guestKind === 'stopped' && { isStopped: true, memory: null }),
     };
   }
 
@@ -212,24 +226,29 @@ export class SourceReportBuilder {
    */
   #statusReason(): string {
     const { reason, phase } = this.#machine;
+    const stoppedReason =
+      this.#options.parameters.guestKind === 'stopped' && STOPPED_VM_REASONS[phase];
+    if (stoppedReason) return stoppedReason;
     const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;
     return problem === null ? reason : `${reason} (${problem})`;
   }
 }
 
 function summarizeCopiedDisks(
-  { disks = [] }: MigrationParameters,
+  { disks = [], launch }: MigrationParameters,
   verification: PageComparisonResult | null,
   transfer: TransferProgress,
 ): readonly MovedDisk[] {
   return disks.map(({ name, sizeBytes, usedBytes }, index) => {
     const { file = '', wireBytes = 0 } = transfer.disks?.[index] ?? {};
+    const copied = launch.disks.copied[index];
     const diskVerification = verification?.disks.find((each) => each.name === name);
     return {
       name,
       sizeBytes,
       usedBytes,
-      file,
+      // A stopped VM's state passes through the data directory on its way to its own path.
+      file: copied?.isWholeFile ? copied.file : file,
       wireBytes,
       verified: diskVerification?.isEqual ?? null,
     };

@@ -7,6 +7,7 @@ import { hasVolumeName } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DiskDescription, GuestKind } from '../../ports/hypervisor.ts';
 import { domainLaunchSchema } from '../../ports/libvirt/launch-data.ts';
 import { qemuLaunchSchema } from '../../ports/qemu/launch-data.ts';
+import { stoppedLaunchSchema } from '../../ports/stopped-vm.ts';
 import { type Launch, launchSchema } from '../../ports/vmm/launch-data.ts';
 import { QEMU_LAUNCH_FOR_0_3_0 } from '../../protocols/compat/migration.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
@@ -18,6 +19,7 @@ const SCHEMA_BY_KIND: Readonly<Record<GuestKind, z.ZodType<Launch>>> = {
   memory: launchSchema,
   qemu: qemuLaunchSchema,
   libvirt: domainLaunchSchema,
+  stopped: stoppedLaunchSchema,
 };
 
 /** For the parts whose limits a healthy source can exceed. */

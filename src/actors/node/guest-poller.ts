@@ -43,7 +43,7 @@ export class GuestPoller {
     const [lastPollAtUs, nowUs] = [this.#lastPollAtUs, context.nowUs()];
     this.#lastPollAtUs = nowUs;
     for (const managed of this.#guests.values()) {
-      if (this.#guestsWithHeadStart.has(managed.guest)) continue;
+      if (this.#guestsWithHeadStart.has(managed.guest) || managed.guest.stopped) continue;
       const isFullPollDue =
         nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollStaggerUs);
       if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))

@@ -147,6 +147,11 @@ export class GuestTable {
     });
   }
 
+  /** Polls go on by themselves only while there are guests. */
+  pollLater(context: NodeContext): void {
+    if (this.#guests.size === 0) this.#poller.pollLater(context);
+  }
+
   /** Stops managing the guest, which keeps running. */
   release(guest: Guest, done: Completion<void>, context: NodeContext): void {
     const released = context.completion<void>((outcome) => {
@@ -326,10 +331,14 @@ export class GuestTable {
 
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): ManagedGuest {
     const { name } = guest.reference;
-    this.#options.view.processByVm.set(name, guest.reference);
-    this.#options.view.machineFactsByVm.set(name, guest.description.machine);
+    const { view } = this.#options;
+    if (guest.stopped) view.heldStoppedVms.add(name);
+    else {
+      view.processByVm.set(name, guest.reference);
+      view.machineFactsByVm.set(name, guest.description.machine);
+    }
     const initialFields = { migrationId: null, hasExited: false, needsResume: false };
-    if (this.#guests.size === 0) this.#poller.pollLater(context);
+    this.pollLater(context);
     const offsetUs = firstFreePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
     const managed = {
       guest,
@@ -372,6 +381,7 @@ export class GuestTable {
     this.#options.view.processByVm.delete(name);
     this.#options.view.machineFactsByVm.delete(name);
     this.#options.view.vmsExitedInMigration.delete(name);
+    this.#options.view.heldStoppedVms.delete(name);
   }
 
   /**
@@ -504,7 +514,7 @@ export class GuestTable {
   #onStateObserved(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
-    if (managed?.guest !== guest) return;
+    if (managed?.guest !== guest || guest.stopped) return;
     const { view } = this.#options;
     if (guest.details) view.needsByVm.set(name, guest.details.needs);
     view.setGuestStatus(statusOf(managed, state, workload, view));

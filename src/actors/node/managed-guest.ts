@@ -1,6 +1,6 @@
 /** What the node keeps about one of its VMs, and what it shows of that. */
 import type { GuestStatus } from '../../api.ts';
-import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
+import type { Guest, ProcessKind, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import type { NodeView } from '../view/view.ts';
@@ -66,7 +66,7 @@ export function statusOf(
   const runState = isParked ? 'paused' : state;
   return {
     name,
-    ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind }),
+    ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind: kind as ProcessKind }),
     pid,
     state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : runState,
     memoryBytes: guest.description.memoryBytes,

@@ -37,6 +37,7 @@ import type { ReceivedGuest } from '../migration/destination-options.ts';
 import type { DescriptionForMigration, OptionsWithDefaults } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
+import type { StoppedVmSettled } from './custody/stopped-vms.ts';
 import type { GuestState, ManagedGuest } from './managed-guest.ts';
 
 export interface MigrateCommand {
@@ -50,6 +51,8 @@ export interface MigrateCommand {
    * fails with `ERR_DWCP_LIMIT`.
    */
   readonly mayWait?: boolean;
+  /** Also migrates a VM that is stopped when this is requested. */
+  readonly mayBeStopped?: boolean;
   readonly done: Completion<MigrationReceipt>;
 }
 
@@ -314,10 +317,13 @@ export interface DryRunCommand {
   readonly options: MigrateOptions;
   /** The measured bandwidth of the link to the destination, or 0 if it is unknown. */
   readonly linkBytesPerSec: number;
+  /** As in `MigrateCommand`. */
+  readonly mayBeStopped?: boolean;
   readonly done: Completion<MoveCheck>;
 }
 
 export interface SourceCheckResult {
+  readonly guest: Guest;
   readonly parameters: MigrationParameters;
   readonly dirtyBytesPerSec: number | null;
 }
@@ -369,6 +375,7 @@ export type ReleasedVmMessage =
     };
 
 export type NodeMessage =
+  | StoppedVmSettled
   | LinkReport
   | NodeCommand
   | UnblockedStopOrRelease

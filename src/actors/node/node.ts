@@ -10,6 +10,7 @@ import { PLACEHOLDER_PARAMETERS } from '../migration/parameters.ts';
 import { BandwidthTable } from './bandwidth.ts';
 import { VmClaimRunner } from './custody/claims.ts';
 import { DifferenceResolver } from './custody/differences.ts';
+import { StoppedVmSettler } from './custody/stopped-vms.ts';
 import { CpuBandwidthGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
 import { LinkTable } from './links.ts';
@@ -47,11 +48,13 @@ export class NodeState {
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
   readonly #sessions: SessionTable;
+  readonly #admission: MigrationAdmission;
   readonly #operatorCommands: OperatorCommands;
   readonly #heldMigrations: HeldMigrations;
   readonly #claims: VmClaimRunner;
   readonly #differences: DifferenceResolver;
   readonly #queue: MigrationQueue;
+  readonly #stoppedVms: StoppedVmSettler;
   readonly #dryRuns: DryRuns;
   readonly #inbox: MigrationInbox;
   readonly #ownership: NodeOwnership;
@@ -72,6 +75,7 @@ export class NodeState {
     this.#guests = guests;
     this.#links = links;
     this.#sessions = sessions;
+    this.#admission = admission;
     const bandwidth = new BandwidthTable(options.view, links, options.maxBandwidth ?? 0);
     this.#bandwidth = bandwidth;
     this.#linkModes = new LinkModeTable(options, links, context);
@@ -85,6 +89,11 @@ export class NodeState {
       begin: (command, callerContext) => this.#operatorCommands.begin(command, callerContext),
     });
     this.#queue = queue;
+    this.#stoppedVms = new StoppedVmSettler(
+      options,
+      guests,
+      (vm) => queue.hasBegun(vm) || sessions.hasSessionOf(vm),
+    );
     this.#heldMigrations = new HeldMigrations(options.id, sessions, queue);
     this.#operatorCommands = new OperatorCommands({
       options,
@@ -115,7 +124,14 @@ export class NodeState {
   }
 
   receive(message: NodeMessage, context: NodeContext): void {
+    this.#dispatch(message, context);
+    this.#stoppedVms.review(context);
+  }
+
+  #dispatch(message: NodeMessage, context: NodeContext): void {
     switch (message.type) {
+      case 'stoppedVmSettled':
+        return this.#stoppedVms.onSettled(message, context);
       case 'linkUp': {
         const { peer, peerRestarted } = message;
         const link = this.#links.onLinkUp(message);
@@ -251,6 +267,7 @@ export class NodeState {
       case 'poll':
         this.#options.view.setLeader(this.#options.ownership.group());
         this.#queue.advance(context);
+        if (!this.#queue.isEmpty) this.#guests.pollLater(context);
         this.#bandwidth.reapplyChangedLimits();
         return this.#guests.receive(message, context);
       case 'sourceFinished':
@@ -285,7 +302,11 @@ export class NodeState {
     // Report the VM's disk images to the log before migrating. A recent snapshot may have changed
     // them, and the destination might die before it can report them itself.
     this.#guests.flushImageReport(command.guestName, () => {}, context);
-    if (!this.#ownership.postponeIfUnconfirmed(command)) this.#queue.take(command, context);
+    if (this.#ownership.postponeIfUnconfirmed(command)) return;
+    // A VM that stops while its migration waits is not taken along.
+    const mayBeStopped = this.#admission.isStoppedVm(command);
+    this.#queue.take({ ...command, mayBeStopped }, context);
+    if (mayBeStopped) this.#guests.pollLater(context);
   }
 
   #sessionEnded(migrationId: string, context: NodeContext): void {

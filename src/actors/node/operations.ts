@@ -7,7 +7,7 @@ import { parkedError } from '../../protocols/vms/parking.ts';
 import { lostWriteError } from '../../protocols/vms/problems.ts';
 import { resumeRefusal } from '../../protocols/vms/resume.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { runStepsWithoutClock } from '../../util/steps.ts';
+import { runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { newDigestKey } from '../ids.ts';
 import {
   buildMigrationParameters,
@@ -48,10 +48,10 @@ export class OperatorCommands {
   /** Starts reading the VM's current configuration. `migrate` continues with the result. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
-    const { options: host, guests, queue, admission } = this.#dependencies;
+    const { options: host, guests, admission } = this.#dependencies;
     const guest = guests.get(guestName)?.guest;
-    if (guest === undefined)
-      return queue.removeAndFail(migrationId, admission.notManagedError(guestName), context);
+    const stoppedVms = admission.isStoppedVm(command) ? host.stoppedVms : undefined;
+    const notManaged = admission.notManagedError.bind(admission, guestName);
     const request = {
       ...command.options,
       nvramNeighbor: host.view.nvramNeighborOf(guestName),
@@ -60,9 +60,14 @@ export class OperatorCommands {
     const onDescribed = context.completion<DescriptionForMigration>((described) => {
       return { type: 'described', migrationId, described };
     });
+    function* describe(): Steps<DescriptionForMigration> {
+      const described = stoppedVms ? yield* stoppedVms.register(guestName) : guest;
+      if (described === undefined) throw notManaged();
+      return yield* describeForMigration(described, request, host);
+    }
     context.effect(() =>
       admission.ifRulesAllow(command, onDescribed, (done) =>
-        runStepsWithoutClock(describeForMigration(guest, request, host), done),
+        runStepsWithoutClock(describe(), done),
       ),
     );
   }
@@ -80,7 +85,7 @@ export class OperatorCommands {
     const { command } = attempt;
     const { guestName, options, mayWait = false, done } = command;
     const { to } = options;
-    const refusal = admission.refusalToSend(guestName, to);
+    const refusal = admission.refusalToSend(command) ?? (described.ok ? null : described.error);
     const managed = guests.get(guestName);
     if (managed === undefined || refusal !== null) {
       return queue.removeAndFail(
@@ -127,8 +132,19 @@ export class OperatorCommands {
     sessions.spawnSource(
       { parameters, to, guest, reference, asked: requestedOptions, mayWait },
       context,
-      done,
+      guest.stopped ? this.#onceVmCanStart(guestName, done) : done,
     );
+  }
+
+  /** Delays the result of a stopped VM's migration, because the next command may be its start. */
+  #onceVmCanStart(vm: string, done: MigrateCommand['done']): MigrateCommand['done'] {
+    return (result) =>
+      this.#dependencies.options.stoppedVms?.awaitUnregistered(vm, (isFree) => {
+        if (!result.ok || (isFree.ok && isFree.value)) return done(result);
+        const { to, warnings } = result.value;
+        const warning = `${vm} cannot start until ${to} has put it in place; if that lasts, see the agent's log there`;
+        done(succeeded({ ...result.value, warnings: [...warnings, warning] }));
+      });
   }
 
   release(name: string, done: Completion<void>, context: NodeContext): void {

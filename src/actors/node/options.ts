@@ -1,10 +1,12 @@
 /** The dependencies of the node's actor, and the reporting of faults. */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
 import type { MigrateOptions } from '../../ports/migration.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { Steps } from '../../util/steps.ts';
 import type { MigrationHostSettings } from '../migration/parameters.ts';
 import type { NodeView } from '../view/view.ts';
 import type { VmEndReports } from './custody/end-reports.ts';
@@ -31,6 +33,8 @@ export interface NodeActorOptions extends MigrationHostSettings {
   readonly isBeingAdopted: (vm: string) => boolean;
   /** Fails if the VM's placement rules forbid the migration. It may complete at once. */
   readonly checkRules: (vm: string, options: MigrateOptions, done: Completion<void>) => void;
+  /** Absent if this host cannot migrate stopped VMs. */
+  readonly stoppedVms?: StoppedVmAccess | undefined;
   readonly endReports?: VmEndReports | null;
   /** The default limit of a link, in bytes per second. */
   readonly maxBandwidth?: number;
@@ -43,6 +47,15 @@ export interface NodeActorOptions extends MigrationHostSettings {
   readonly requestLinkIfDown?: (peer: string) => boolean;
   readonly view: NodeView;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+}
+
+export interface StoppedVmAccess {
+  /** Fails unless the VM is stopped, and could migrate from this host. It changes nothing. */
+  inspect(vm: string): Steps<Guest>;
+  /** As `inspect`, and has the node manage the guest. From then on no host can start the VM. */
+  register(vm: string): Steps<Guest>;
+  /** Completes with false if the VM cannot start again within a few seconds. */
+  awaitUnregistered(vm: string, done: Completion<boolean>): void;
 }
 
 /** Logs and emits an error that has no caller to return it to. */

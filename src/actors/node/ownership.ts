@@ -105,6 +105,7 @@ export class NodeOwnership {
    */
   isOwnershipUnsettled(guestName: string): boolean {
     const { ownership } = this.#options;
+    if (this.#options.view.heldStoppedVms.has(guestName)) return true;
     if (ownership.group().leader === null) return false;
     return (
       this.#isOwnerQueryPending(guestName) || (ownership.get(guestName)?.migration ?? null) !== null
@@ -191,7 +192,8 @@ export class NodeOwnership {
 
   /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
   requestOwnerConfirmation(guest: Guest, context: NodeContext): void {
-    if (this.#guestsAwaitingOwnerQuery.has(guest)) return;
+    // `StoppedVmSettler` asks for itself.
+    if (this.#guestsAwaitingOwnerQuery.has(guest) || guest.stopped) return;
     this.#guestsAwaitingOwnerQuery.add(guest);
     // Query the owner by proposing an `unregister` with epoch 0: no VM has that epoch, so it
     // changes nothing, but the answer names the owner. Asking with a `register` would instead bring

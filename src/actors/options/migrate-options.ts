@@ -99,9 +99,8 @@ export const MIGRATE_OPTIONS: {
   },
   disks: {
     flag: '--disks <policy>',
-    help: 'for writable disks not declared shared: copy copies all; auto copies, and shared refuses, those not proven shared',
+    help: 'for writable disks not declared shared: copy copies all; auto copies, and shared refuses, those not proven shared (default: shared, or auto for a stopped VM)',
     choices: DISK_POLICIES,
-    flagDefault: 'shared',
     schema: (is) => is.keyword(DISK_POLICIES),
   },
   diskChoices: {

@@ -41,6 +41,11 @@ export function isUnfinished({ phase }: Pick<MigrationStatus, 'phase'>): boolean
   return !FINAL_PHASES.has(phase);
 }
 
+export const NO_PREPARATIONS: VmPrepareHandlers = {
+  isPreparationNeeded: () => false,
+  prepare: () => () => {},
+};
+
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
   readonly processByVm: Map<string, GuestReference> = new Map();
@@ -67,6 +72,8 @@ export class NodeView {
    * migration has ended too.
    */
   readonly vmsExitedInMigration: Set<string> = new Set();
+  /** The stopped VMs that are migrating from or to this host. They are not among `guests`. */
+  readonly heldStoppedVms: Set<string> = new Set();
   /** The outgoing migrations that this agent took over from its previous run. */
   readonly recoveredMigrationIds: Set<string> = new Set();
   /** Whether `guests` and `migrations` list all that this agent took over from its previous run. */
@@ -103,10 +110,7 @@ export class NodeView {
   /** Whether a VM that went down with this host during its switchover should boot again. */
   shouldBootLostArrival: (vm: string, epoch: number) => boolean = () => false;
   /** What the embedder does before a VM may run here. */
-  embedderPreparations: VmPrepareHandlers = {
-    isPreparationNeeded: () => false,
-    prepare: () => () => {},
-  };
+  embedderPreparations: VmPrepareHandlers = NO_PREPARATIONS;
   /** How far this host's own shutdown has come. Null unless it has begun. */
   shutdownStage: ShutdownStage | null = null;
   /** Called for a change that other hosts must learn at once from this host's report. */

@@ -89,6 +89,8 @@ export class VmAdopter {
     // Refuse if an unresponsive process of this VM exists here. Registering in the log would not
     // prevent a second copy, because the log already names this host as the owner.
     if (pid !== undefined) return done(failed(mayAlreadyRunError(name, host, pid)));
+    if (view.heldStoppedVms.has(name))
+      return done(failed(guestStateError(`"${name}" is in a migration`)));
     if (this.#vmsBeingAdopted.has(name) || view.guests.has(name)) {
       return done(failed(guestStateError(`"${name}" is already managed here`)));
     }
@@ -140,6 +142,8 @@ export class VmAdopter {
     const mayBeHere =
       this.#vmsBeingAdopted.has(vm) || view.guests.has(vm) || view.unresponsivePidByVm.has(vm);
     if (ownershipEntry === null) return done(succeeded(null));
+    if (view.heldStoppedVms.has(vm))
+      return done(failed(guestStateError(`"${vm}" is in a migration`)));
     const refusal = this.#releasedVmRefusal(vm);
     if (refusal !== null) return done(failed(refusal));
     const verdict = this.#startVerdictOf(ownershipEntry);
@@ -199,7 +203,10 @@ export class VmAdopter {
 
   /** Whether a migration of the VM from or to this host is under way. */
   isMigrating(vm: string): boolean {
-    return this.#dependencies.view.unfinishedMigrations().some(({ guest }) => guest === vm);
+    const { view } = this.#dependencies;
+    return (
+      view.heldStoppedVms.has(vm) || view.unfinishedMigrations().some(({ guest }) => guest === vm)
+    );
   }
 
   #recheckBeforeStart(
@@ -229,7 +236,8 @@ export class VmAdopter {
         return;
       case 'propose': {
         const { command } = effect;
-        const noted = command.type === 'register' ? { ...command, event: run.event } : command;
+        const isStart = command.type === 'register' && !command.staysStopped;
+        const noted = isStart ? { ...command, event: run.event } : command;
         return ownership.propose([noted], REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
         );

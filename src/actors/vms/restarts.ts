@@ -14,6 +14,7 @@ import {
 } from '../../protocols/vms/restart/loop.ts';
 import { type ArrivalFacts, missedRunReport } from '../../protocols/vms/restart/lost-arrival.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
+import { isStopping } from '../../protocols/vms/restart/wanted.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion } from '../../util/errors.ts';
@@ -28,7 +29,7 @@ import type { FencingDependencies } from './fencing.ts';
 export interface RestartDependencies
   extends Pick<FencingDependencies, 'warn' | 'publishStartBlocker'> {
   readonly knowledge: HostKnowledge;
-  readonly adoption: Pick<VmAdopter, 'strandedVms'>;
+  readonly adoption: Pick<VmAdopter, 'strandedVms' | 'giveUpOwnership'>;
   readonly arrivalFacts: ArrivalFacts;
   readonly endReports: VmEndReports;
   readonly events: Pick<ClusterEvents, 'report'>;
@@ -88,15 +89,21 @@ class RestartActor {
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
       this.#reportPendingRunEnds(context);
-      this.#reportStrandedVms(context.nowUs());
+      this.#reportStrandedVms(context);
     }
     for (const effect of this.#restartLoop.step({ ...message, nowUs: context.nowUs() }))
       this.#perform(effect, context);
   }
 
-  #reportStrandedVms(nowUs: number): void {
-    const { adoption, view } = this.#dependencies;
+  #reportStrandedVms(context: Context): void {
+    const { adoption, view, knowledge } = this.#dependencies;
+    const nowUs = context.nowUs();
     const stranded = adoption.strandedVms();
+    // The last agent registered it for a migration, and died before it had recorded that.
+    for (const { vm, cause } of stranded) {
+      if (cause === 'startInterrupted' && isStopping(vm, knowledge))
+        context.effect(() => adoption.giveUpOwnership(vm, false, () => {}));
+    }
     const sinceUsOf = (vm: string): number => this.#strandedSinceUsByVm.get(vm) ?? nowUs;
     this.#strandedSinceUsByVm = new Map(stranded.map(({ vm }) => [vm, sinceUsOf(vm)]));
     const lasting = stranded.filter(({ vm }) => nowUs - sinceUsOf(vm) >= STRANDED_GRACE_US);

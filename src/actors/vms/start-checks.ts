@@ -70,7 +70,7 @@ export class HostStartChecks implements StartChecks {
   }
 
   ifDisksAreReady(vm: string, spec: StoredSpec, fail: Completion<never>, next: () => void): void {
-    runStepsWithoutClock(this.#checkDisksAndWriters(vm, spec), (checked) =>
+    runStepsWithoutClock(this.checkDisksAndWriters(vm, spec), (checked) =>
       checked.ok ? next() : fail(checked),
     );
   }
@@ -82,7 +82,7 @@ export class HostStartChecks implements StartChecks {
     if (wasPrepared) {
       const problem = isBoot ? this.refusalOf(vm, spec) : null;
       if (problem !== null) throw problem;
-      yield* this.#checkDisksAndWriters(vm, spec);
+      yield* this.checkDisksAndWriters(vm, spec);
     } else if (isBoot && plan.wasBootChecked) {
       // A failover's check came before the fencing, while the old process could still write.
       yield* this.#refuseNewerOverlays(vm, spec);
@@ -90,7 +90,7 @@ export class HostStartChecks implements StartChecks {
     }
   }
 
-  *#checkDisksAndWriters(vm: string, spec: StoredSpec): Steps<void> {
+  *checkDisksAndWriters(vm: string, spec: StoredSpec): Steps<void> {
     yield* this.#checkDisks(vm, spec);
     try {
       yield* this.#vms.writers.finder.beforeStart(vm, spec);

@@ -2,9 +2,9 @@
 
 import { identifyVolumes, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type {
+  DescribableGuest,
   GuestDescription,
   MigrationRequestOptions,
-  VmmGuest,
 } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
@@ -31,7 +31,7 @@ export type SharedVolume = Pick<VolumeQuery, 'file' | 'identity' | 'isProven'>;
 /** Describes the VM for a migration. Throws if a shared path is another volume at the destination. */
 export function* describeWithVolumes(
   route: MigrationRoute,
-  guest: VmmGuest,
+  guest: DescribableGuest,
   options: MigrationRequestOptions,
 ): Steps<GuestDescription> {
   const readResult = yield* tryCall<readonly OpenImage[]>((done) => guest.images(done));

@@ -3,10 +3,10 @@
 import { forAllDisksSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
 import { identifyVolumes } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type {
+  DescribableGuest,
   Guest,
   GuestDescription,
   MigrationRequestOptions,
-  VmmGuest,
 } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Launch } from '../../ports/vmm/launch-data.ts';
@@ -91,7 +91,7 @@ export class HostVolumes {
   }
 
   describe(
-    guest: VmmGuest,
+    guest: DescribableGuest,
     options: MigrationRequestOptions & { readonly to: string },
     done: Completion<GuestDescription>,
   ): void {
@@ -151,7 +151,7 @@ export class HostVolumes {
   }
 
   *#describeGuestForMigration(
-    guest: VmmGuest,
+    guest: DescribableGuest,
     options: MigrationRequestOptions & { readonly to: string },
   ): Steps<GuestDescription> {
     const { to } = options;

@@ -21,8 +21,10 @@ import type {
   MigrationStatus,
   Problem,
 } from '../../api.ts';
+import { hostOfStoppedVm } from '../../protocols/vms/stopped/host.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
+import { shell } from '../../util/shell.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import { refuseIgnoredOptions } from './known-options.ts';
 import type { Encodable } from './messages.ts';
@@ -171,11 +173,26 @@ export class MigrationForwarder {
   /** Null if the request is for this host. */
   #remoteOwnerOfVm(name: string): string | null {
     const node = this.#node;
-    const owner = node.owners().find(({ vm }) => vm === name)?.owner ?? node.id;
+    const owner =
+      node.owners().find(({ vm }) => vm === name)?.owner ??
+      hostOfStoppedVm(name, actorsOf(node).vms.knowledge) ??
+      node.id;
+    this.#refuseIfNotAdopted(name);
     if (owner === node.id || node.guests().some((guest) => guest.name === name)) return null;
     if (this.#isForwardingEnabled) return owner;
-    throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${name}" on this host`, {
-      hint: `Run the command on ${owner}, which has the VM. Agents pass requests on only under Raft.`,
+    throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `"${name}" is on "${owner}"`, {
+      hint: `Run the command there. Agents pass requests on only under Raft.`,
+    });
+  }
+
+  #refuseIfNotAdopted(name: string): void {
+    const { vms, ownership } = actorsOf(this.#node);
+    if (ownership.get(name) !== null || vms.knowledge.isDefined(name)) return;
+    const domain = this.#node.domains.unmanaged().find((each) => each.name === name);
+    if (domain === undefined) return;
+    const what = `"${name}" is a domain on "${domain.host}" that the cluster has not adopted`;
+    throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, {
+      hint: `Run on ${domain.host}: ${shell`dwcp vm adopt --libvirt ${name}`}`,
     });
   }
 

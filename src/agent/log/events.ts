@@ -57,7 +57,10 @@ class EventLog {
     const cause = error === null ? '' : `: ${error.message}`;
     switch (phase) {
       case 'completed': {
-        const downtime = receipt ? ` with ${Math.round(receipt.stoppedMs)} ms of downtime` : '';
+        const downtime =
+          receipt && !receipt.isStopped
+            ? ` with ${Math.round(receipt.stoppedMs)} ms of downtime`
+            : '';
         return logger.info(fields, `${subject} completed${downtime}`);
       }
       case 'cancelled':

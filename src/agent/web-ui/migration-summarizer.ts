@@ -79,6 +79,7 @@ export class MigrationSummarizer {
       const unverifiedSuffix = receipt.unverifiedReason
         ? ` Not verified: ${receipt.unverifiedReason}.`
         : '';
+      if (receipt.isStopped) return `Migrated in ${seconds} s while stopped.${unverifiedSuffix}`;
       return `Migrated in ${seconds} s with ${Math.round(receipt.stoppedMs)} ms of downtime.${unverifiedSuffix}`;
     }
     const isDestination = migration.side === 'destination';

@@ -17,7 +17,7 @@ export function addMigrateCommand(program: Command): void {
   const command = addCommand(
     program,
     'migrate <vm>',
-    'live-migrate a running VM to another host',
+    'migrate a running or stopped VM to another host',
     'dwcp migrate vm1 --to host-b --max-bandwidth 1Gbit/s --config agent.yaml',
   );
   addConnectionOptions(addMigrateFlags(command));
@@ -133,14 +133,21 @@ function describeTransport({ transport, transportFallback }: MigrationReceipt): 
 
 function describeVerification(receipt: MigrationReceipt): readonly string[] {
   const { verified, unverifiedReason, comparedPages, differentPages } = receipt;
+  // The line of each file says it.
+  if (receipt.isStopped) return [];
   if (verified === null) return [`not verified (${unverifiedReason ?? 'nothing was compared'})`];
   return [`${comparedPages} pages compared, ${differentPages} differ`];
+}
+
+function describeRounds({ isStopped, rounds, stoppedMs }: MigrationReceipt): string {
+  if (isStopped) return 'it stays stopped';
+  return `${rounds === 1 ? '1 round' : `${rounds} rounds`}, downtime ${stoppedMs.toFixed(1)} ms`;
 }
 
 function describeReceipt(receipt: MigrationReceipt): string {
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
-    `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, downtime ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
+    `${describeRounds(receipt)}, ${formatBytes(receipt.wireBytes)} on the wire`,
     ...describeMissedLimit(receipt),
     ...describeCutover(receipt),
     ...describeDataPath(receipt),

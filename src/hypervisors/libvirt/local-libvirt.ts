@@ -167,7 +167,7 @@ export class HostLibvirt implements LocalLibvirt {
     });
   }
 
-  undefine(name: string, spec: DomainSpec, done: Completion<void>): void {
+  undefine(name: string, spec: Pick<DomainSpec, 'xml'>, done: Completion<void>): void {
     const dependencies = this.#dependencies;
     this.#run(done, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
@@ -331,7 +331,7 @@ function* keepWhatOnlyThisHostHas(
   host: LocalLibvirtDependencies,
   libvirt: LibvirtConnection,
   domain: DomainId,
-  { xml }: DomainSpec,
+  { xml }: Pick<DomainSpec, 'xml'>,
 ): Steps<void> {
   yield* keepDefinitionIfChanged(host, libvirt, domain, definitionChecksum(xml));
   if (yield* call<boolean>((done) => host.isSaved(domain.name, done)))
@@ -367,13 +367,13 @@ function domainBusyError(name: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_BUSY', what, { hint: 'It is adopted once that has ended.' });
 }
 
-function domainNameConflictError(name: string): DwcpError {
+export function domainNameConflictError(name: string): DwcpError {
   const what = `libvirt here has another domain named "${name}", with a different UUID`;
   const hint = 'Rename that domain, or start the VM on another host.';
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
 }
 
-function unmanagedCopyError(name: string): DwcpError {
+export function unmanagedCopyError(name: string): DwcpError {
   const what = `libvirt here already runs a copy of "${name}" that dwcp did not start`;
   const hint = 'Its memory may be older than the disks. If so, end it with "virsh destroy".';
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint });

@@ -5,7 +5,6 @@
  */
 
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
-import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
@@ -20,6 +19,8 @@ import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
+
+type PackedSnapshots = Pick<DomainLaunch, 'uuid' | 'snapshots'>;
 
 const SNAPSHOTS_JSON_BYTES_MAX = 8 << 20;
 /** Half of what launch data may have. Snapshots repeat the domain's XML, so hundreds fit. */
@@ -102,7 +103,7 @@ export function matchesDescribedSnapshots(
 /** The destination's check. */
 export function* validateSnapshots(
   host: LibvirtDriverHost,
-  { name, launch }: GuestDescription<DomainLaunch>,
+  { name, launch }: { readonly name: string; readonly launch: PackedSnapshots },
 ): Steps<readonly Snapshot[]> {
   const id = { name, uuid: launch.uuid };
   const accepted: Snapshot[] = [];
@@ -118,7 +119,7 @@ export function* validateSnapshots(
   return accepted;
 }
 
-function unpackSnapshots({ snapshots }: DomainLaunch): readonly unknown[] {
+export function unpackSnapshots({ snapshots }: PackedSnapshots): readonly unknown[] {
   if (snapshots === undefined) return [];
   const limit = { maxOutputLength: SNAPSHOTS_JSON_BYTES_MAX };
   const json = attempt(() => brotliDecompressSync(Buffer.from(snapshots, 'base64'), limit));

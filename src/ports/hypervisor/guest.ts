@@ -24,6 +24,7 @@ export interface Guest {
   readonly details?: GuestDetails;
   readonly postcopy?: PostcopyGuest;
   readonly saver?: MemorySaver;
+  readonly stopped?: StoppedGuest;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
   state(done: Completion<GuestState>): void;
@@ -104,6 +105,16 @@ export interface GuestDetails {
   readonly hostPageBytes: number | null;
   /** What the VM requires of a host. */
   readonly needs: GuestNeeds;
+}
+
+/** The part of a guest that tells a migration about its disks. */
+export type DescribableGuest = Pick<VmmGuest, 'describe' | 'images'>;
+
+/** A stopped VM, which is managed only during its migration. It is never polled, shown or run. */
+export interface StoppedGuest extends DescribableGuest {
+  readonly loggedImages: readonly OpenImage[];
+  /** Makes the VM ready to start here. The log must have confirmed this host as owner. Idempotent. */
+  settle(done: Completion<void>): void;
 }
 
 export interface MemorySaver {

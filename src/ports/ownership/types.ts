@@ -211,7 +211,13 @@ type PlainCommand =
    * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every
    * unregistered VM.
    */
-  | { readonly type: 'register'; readonly vm: string; readonly host: string }
+  | {
+      readonly type: 'register';
+      readonly vm: string;
+      readonly host: string;
+      /** The VM registers only to migrate, and counts as stopped all the while. From format 6 on. */
+      readonly staysStopped?: true;
+    }
   /** The VM's process has ended on its owner. A prepared migration must be aborted first. */
   | {
       readonly type: 'unregister';

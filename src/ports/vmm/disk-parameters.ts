@@ -54,6 +54,8 @@ const copiedDiskSchema = z.object({
   target: absolutePathSchema.nullable(),
   /** The operator allows overwriting the contents of `target`. */
   mayOverwrite: z.boolean(),
+  /** A stopped VM's file, which is copied as raw bytes whatever its format. */
+  isWholeFile: z.literal(true).optional(),
   /**
    * For the source itself: the image and its backing files as QEMU has them open. Absent if `file`
    * and its header lead to the same files.

@@ -101,12 +101,20 @@ export function refusalOfSnapshot(
 }
 
 /** A domain whose disks are the overlays and the saved memory of the snapshot. */
-function snapshotFilesAsDomain(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement {
+function snapshotFilesAsDomain(snapshot: XmlElement, id: DomainId): XmlElement {
   const overlays = [...findAll(snapshot, 'disks/*'), ...findAll(snapshot, 'revertDisks/*')];
   const memory = findAll(snapshot, 'memory').map(({ attributes }) =>
     element('disk', {}, [element('source', attributes)]),
   );
-  const devices = element('devices', {}, [...overlays, ...memory]);
+  return domainWithDisks(id, [...overlays, ...memory]);
+}
+
+/** Lets the allow list judge files that no domain names as its disks. */
+export function domainWithDisks(
+  { name, uuid }: DomainId,
+  disks: readonly XmlElement[],
+): XmlElement {
+  const devices = element('devices', {}, disks);
   return element('domain', {}, [element('name', {}, name), element('uuid', {}, uuid), devices]);
 }
 

@@ -82,6 +82,7 @@ const OK_ANSWER_BYTE = 255;
 const NOTE_BYTE = 254;
 /** Appended to a `prepare` command if the migration copies disks, from data format 3 on. */
 const COPIES_DISKS_FLAG_BYTE = 1;
+const STAYS_STOPPED_FLAG_BYTE = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {
   const writer = new ByteWriter();
@@ -89,7 +90,8 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
   writer.byte(COMMAND_TYPES.indexOf(command.type));
   switch (command.type) {
     case 'register':
-      return writer.name(command.vm).name(command.host).finish();
+      writer.name(command.vm).name(command.host);
+      return (command.staysStopped ? writer.byte(STAYS_STOPPED_FLAG_BYTE) : writer).finish();
     case 'unregister':
       return writer.name(command.vm).name(command.host).number(command.epoch).finish();
     case 'prepare':
@@ -165,8 +167,13 @@ function readCommand(typeByte: number, reader: ByteReader): OwnershipCommand | n
   const readName = (): string => reader.name();
   const type = COMMAND_TYPES[typeByte];
   switch (type) {
-    case 'register':
-      return { type, vm: readName(), host: readName() };
+    case 'register': {
+      const register = { type, vm: readName(), host: readName() };
+      if (reader.isWhole) return register;
+      return reader.byte() === STAYS_STOPPED_FLAG_BYTE
+        ? { ...register, staysStopped: true }
+        : reader.markMalformed(null);
+    }
     case 'unregister':
       return { type, vm: readName(), host: readName(), epoch: reader.number() };
     case 'prepare': {

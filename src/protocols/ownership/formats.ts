@@ -37,6 +37,8 @@ export interface DataFormat {
   readonly hasHostLeases: boolean;
   /** The log keeps the cluster's history, and commands may have notes for it. */
   readonly hasEvents: boolean;
+  /** A VM may register and migrate while it stays stopped. */
+  readonly movesStoppedVms: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
@@ -55,6 +57,7 @@ export const FORMAT_2: DataFormat = {
   hasTransactions: false,
   hasHostLeases: false,
   hasEvents: false,
+  movesStoppedVms: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -96,6 +99,7 @@ export const FORMAT_6: DataFormat = {
   hasTransactions: true,
   hasHostLeases: true,
   hasEvents: true,
+  movesStoppedVms: true,
 };
 
 export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];

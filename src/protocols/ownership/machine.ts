@@ -238,10 +238,22 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     if (current === null) return this.histories.evictUnusedHistories();
     if (command.type === 'claim')
       this.wantedVmStates.recordClaim(current.vm, current.epoch, command.operator);
+    const staysStopped =
+      command.type === 'register'
+        ? command.staysStopped
+        : command.type === 'commit' && before !== null && this.#hasStayedStopped(before);
+    if (staysStopped) this.wantedVmStates.recordStop(current);
     if (current.epoch !== before?.epoch) return this.histories.onOwnerChanged(current);
     if (command.type === 'prepare' && command.copiesDisks) {
       this.histories.recordDiskCopy(current.vm, command.migrationId);
     }
+  }
+
+  /** Whether the VM is stopped under this entry, and has never run under it. */
+  #hasStayedStopped({ vm, epoch }: VmOwnership): boolean {
+    const end = this.wantedVmStates.runEndByVm.get(vm);
+    const isStopped = end?.ending === 'stopped' && end.epoch === epoch;
+    return this.format.movesStoppedVms && isStopped && this.histories.get(vm)?.ranEpoch !== epoch;
   }
 
   #recordAgentStart({ host, bootCount, nonce }: BeginCommand): OwnershipAnswer {

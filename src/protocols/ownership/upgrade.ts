@@ -84,6 +84,8 @@ export class FormatUpgrade {
         return format.hasIdentity;
       case 'ran':
         return format.hasHistories;
+      case 'register':
+        return format.movesStoppedVms || command.staysStopped !== true;
       case 'prepare':
         return format.hasHistories || command.copiesDisks !== true;
       case 'batch':

@@ -5,7 +5,7 @@
  */
 
 import type { VmHistory } from '../../ports/ownership/history.ts';
-import type { OwnershipRefusal } from '../../ports/ownership/types.ts';
+import type { OwnershipRefusal, VmOwnership } from '../../ports/ownership/types.ts';
 import {
   RUN_ENDINGS,
   type RunEnd,
@@ -76,6 +76,12 @@ export class WantedVmStates {
   recordRun(vm: string, ranEpoch: number): void {
     const end = this.#runEndByVm.get(vm);
     if (end === undefined || hasRunSince(end, ranEpoch)) this.forget(vm);
+  }
+
+  /** For a VM that has a new owner and stays stopped. */
+  recordStop({ vm, owner: host, epoch }: VmOwnership): void {
+    this.forget(vm);
+    this.#runEndByVm.set(vm, { host, epoch, ending: 'stopped', bootId: null });
   }
 
   /** Whoever claims a VM decides whether it starts, but a failover yields to a stop that came first. */

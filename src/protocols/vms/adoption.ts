@@ -123,7 +123,8 @@ export class Adopt {
   step(input: AdoptInput): Effects {
     switch (input.type) {
       case 'begin':
-        if (!this.#adoptedVm.adoptsProcess) this.#preparationStage = input.preparation;
+        if (!this.#adoptedVm.adoptsProcess && !this.#staysStopped)
+          this.#preparationStage = input.preparation;
         return this.#preparationStage === 'first' ? this.#prepare() : this.#register();
       case 'prepared':
         if (!input.outcome.ok) return this.#rollBackAndFail(input.outcome.error);
@@ -153,6 +154,10 @@ export class Adopt {
       case 'killed':
         return this.#onKilled(input.outcome);
     }
+  }
+
+  get #staysStopped(): boolean {
+    return this.#plan?.type === 'stayStopped';
   }
 
   #prepare(): Effects {
@@ -201,7 +206,8 @@ export class Adopt {
   #proposeRegistration(): Effects {
     const host = this.#knowledge.self;
     const command = { type: 'register', vm: this.#adoptedVm.name, host } as const;
-    return this.#enter('registering', { type: 'propose', command });
+    const flag = this.#staysStopped && ({ staysStopped: true } as const);
+    return this.#enter('registering', { type: 'propose', command: { ...command, ...flag } });
   }
 
   #onRegistered(answered: Outcome<OwnershipAnswer>): Effects {

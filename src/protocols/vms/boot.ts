@@ -12,6 +12,7 @@ import { type ExpectDomainAction, homeHostOf } from './domains/knowledge.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 import { isRestartWanted, lastRunEnd, wouldStopChangeState } from './restart/wanted.ts';
+import { refusalToStayStopped, type StayStoppedPlan } from './stopped/departure.ts';
 import { loggedWriterRefusal } from './writers/verdict.ts';
 
 /** An embedder may adopt a VM on a host that takes no others, so only a change cancels that. */
@@ -24,7 +25,7 @@ interface AdoptionPlan {
 }
 
 /** What a start was decided on, by dwcp, by `virsh start` or by the embedder's `adopt`. */
-export type StartPlan = BootAction | ExpectDomainAction | AdoptionPlan;
+export type StartPlan = BootAction | ExpectDomainAction | AdoptionPlan | StayStoppedPlan;
 
 /**
  * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
@@ -62,6 +63,7 @@ export function refusalToStartProcess(
   knowledge: HostKnowledge,
   wasPrepared = false,
 ): DwcpError | null {
+  if (plan.type === 'stayStopped') return refusalToStayStopped(vm, plan, knowledge);
   const canPlanBeOverruled = plan.type === 'boot' || wasPrepared;
   const refusal = canPlanBeOverruled ? overruledStartRefusal(vm, plan, knowledge) : null;
   if (refusal !== null || plan.type === 'adopt') return refusal;
@@ -77,7 +79,7 @@ export function refusalToStartProcess(
 /** Null unless a stop, a drain or the host's shutdown has come since the start began. */
 function overruledStartRefusal(
   vm: string,
-  plan: StartPlan,
+  plan: Exclude<StartPlan, StayStoppedPlan>,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.

@@ -98,7 +98,9 @@ export function isPartlyCopiedDevice(
   return isSameDevice && record.state === 'arriving' && record.epoch > sourceEpoch;
 }
 
-export function otherTargetHint({ name }: CopiedDisk): string {
+export function otherTargetHint({ name, isWholeFile }: CopiedDisk): string {
+  if (isWholeFile)
+    return "A stopped VM's files keep their paths, so make that path free on the destination, in a directory that exists.";
   return `Name another target: ${shell`--disk ${name}=PATH`}.`;
 }
 

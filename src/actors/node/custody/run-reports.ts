@@ -64,7 +64,7 @@ const REPORT_FLUSH_TIMEOUT_US = 2_000_000;
  * switchover begins. After that its QEMU may be frozen, as a parked VM's is.
  */
 function isReportable({ guest, isRecorded, migrationId }: ManagedGuest, view: NodeView): boolean {
-  if (!isRecorded || guest.parking.isParked) return false;
+  if (!isRecorded || guest.parking.isParked || guest.stopped) return false;
   if (migrationId === null || view.isHeld(migrationId)) return true;
   const phase = view.migrations.get(migrationIdOfAttempt(migrationId))?.phase;
   return phase === 'preflight' || phase === 'precopy';

@@ -1,4 +1,5 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
+
 import { differenceError } from '../../../protocols/migration/difference.ts';
 import { countTransfers } from '../../../protocols/migration/transfers.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
@@ -6,12 +7,15 @@ import { releasedVmUnmanagedError } from '../../../protocols/vms/adoption.ts';
 import { hostDrainedError, hostShuttingDownError } from '../../../protocols/vms/errors.ts';
 import { parkedError } from '../../../protocols/vms/parking.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { callWithThrowAsFailure } from '../../../util/steps.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { MigrateCommand } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import type { SessionTable } from './sessions.ts';
+
+type SendRequest = Pick<MigrateCommand, 'guestName' | 'options' | 'mayBeStopped'>;
 
 export class MigrationAdmission {
   readonly #options: NodeActorOptions;
@@ -31,19 +35,32 @@ export class MigrationAdmission {
     this.#sessions = sessions;
   }
 
-  /** Why this host cannot migrate the VM to `to`, or null if it can. */
-  refusalToSend(guestName: string, to: string): DwcpError | null {
+  /** Whether the request is to migrate a VM without a process. `StoppedVmAccess` makes sure. */
+  isStoppedVm({ guestName, mayBeStopped }: SendRequest): boolean {
+    const { stoppedVms, isDefined, view } = this.#options;
+    if (!mayBeStopped || stoppedVms === undefined || !isDefined(guestName)) return false;
+    if (view.heldStoppedVms.has(guestName)) return true;
+    const mayRun = view.unresponsivePidByVm.has(guestName) || this.#sessions.isReceiving(guestName);
+    return !mayRun && this.#guests.get(guestName) === undefined;
+  }
+
+  /** Why this host cannot migrate the VM, or null if it can. */
+  refusalToSend(request: SendRequest): DwcpError | null {
+    const { guestName } = request;
+    const { to } = request.options;
     const managed = this.#guests.get(guestName);
-    if (managed === undefined) return this.notManagedError(guestName);
-    if (managed.guest.parking.isLatched) return parkedError(guestName, 'migrate');
-    if (managed.difference) return differenceError(guestName, this.#options.id, managed.difference);
-    if (managed.migrationId !== null) {
+    if ((managed === undefined || managed.guest.stopped) && !this.isStoppedVm(request))
+      return this.notManagedError(guestName);
+    if (managed?.guest.parking.isLatched) return parkedError(guestName, 'migrate');
+    if (managed?.difference)
+      return differenceError(guestName, this.#options.id, managed.difference);
+    if (managed?.migrationId) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
         hint: 'Wait for it to end, or cancel it. See its progress with: dwcp migrations',
       });
     }
-    if (managed.isShuttingDownWithHost) {
+    if (managed?.isShuttingDownWithHost) {
       return new DwcpError(
         'ERR_DWCP_GUEST_STATE',
         `"${guestName}" is shutting down with its host`,
@@ -98,7 +115,10 @@ export class MigrationAdmission {
     if (owner === id) return error(`"${guestName}" has no process on "${id}"`);
     if (owner !== undefined) return error(`"${guestName}" is on "${owner}", not on "${id}"`);
     if (isDefined(guestName)) return error(`"${guestName}" is stopped`);
-    return error(`the cluster has no VM "${guestName}"`, 'See its VMs with: dwcp vm list --all');
+    return error(
+      `the cluster has no VM "${guestName}"`,
+      `See its VMs with "dwcp vm list --all". A domain must be adopted first: ${shell`dwcp vm adopt --libvirt ${guestName}`}`,
+    );
   }
 
   /** Why this host cannot receive the VM, or null if it can. */
@@ -119,7 +139,8 @@ export class MigrationAdmission {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return null;
     if (managed.difference) return differenceError(guestName, id, managed.difference);
-    if (managed.migrationId !== null) return stillLeavingError(guestName, id);
+    if (managed.migrationId !== null || managed.guest.stopped)
+      return stillLeavingError(guestName, id);
     return new DwcpError('ERR_DWCP_GUEST_STATE', `"${id}" already has a VM named "${guestName}"`, {
       hint: `Choose another destination, or check that VM on ${id} with: dwcp vm list`,
     });

@@ -7,8 +7,8 @@ import type { dwcp } from '#wire';
 import type { Guest, WorkloadReport } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
-import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
+import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps, tryCall } from '../../../util/steps.ts';
 import {
@@ -38,7 +38,6 @@ const LINK_POLL_US = 100_000;
 
 interface DryRun extends DryRunCommand {
   readonly id: string;
-  readonly guest: Guest;
   sourceCheck: SourceCheckResult | null;
 }
 
@@ -95,7 +94,7 @@ export class DryRuns {
     const wouldWait = isFull || this.#dependencies.admission.isFull();
     const advisories = {
       wouldWait,
-      warnings: [...warnings, ...(run.guest.handover?.warnings ?? [])],
+      warnings: [...warnings, ...(run.sourceCheck.guest.handover?.warnings ?? [])],
       ...(diskSpace && { diskSpace }),
       ...(allNotes.length > 0 && { notes: allNotes }),
     };
@@ -105,7 +104,7 @@ export class DryRuns {
     }
     const estimate = this.#buildResult(run, run.sourceCheck, streamReason);
     if (estimate.memory === 'direct')
-      advisories.warnings.push(...slowDirtyScanWarnings(run.guest, run.sourceCheck.parameters));
+      advisories.warnings.push(...slowDirtyScanWarnings(run.sourceCheck));
     this.#end(run, succeeded({ ...estimate, ...advisories }), context);
   }
 
@@ -115,13 +114,10 @@ export class DryRuns {
       const retryAtUs = context.nowUs() + LINK_POLL_US;
       return context.setTimer(`dry-run-${id}`, retryAtUs, { ...command, type: 'dryRun', id });
     }
-    const guest = this.#dependencies.guests.get(guestName)?.guest;
     const refusal = this.#refusal(command);
-    if (guest === undefined || refusal !== null) {
-      const error = refusal ?? this.#dependencies.admission.notManagedError(guestName);
-      return context.effect(() => done(failed(error)));
-    }
-    const run = { ...command, id, guest, sourceCheck: null };
+    if (refusal !== null) return context.effect(() => done(failed(refusal)));
+    const guest = this.#dependencies.guests.get(guestName)?.guest;
+    const run = { ...command, id, sourceCheck: null };
     this.#runs.set(id, run);
     const deadlineUs = context.nowUs() + DRY_RUN_TIMEOUT_US;
     context.setTimer(`dry-run-${id}`, deadlineUs, { type: 'dryRun', id, step: 'late' });
@@ -130,14 +126,15 @@ export class DryRuns {
     });
     context.effect(() =>
       this.#dependencies.admission.ifRulesAllow(run, onSourceChecked, (checked) =>
-        runStepsWithoutClock(checkSourceVm(run, this.#nodeOptions), checked),
+        runStepsWithoutClock(checkSourceVm(run, guest, this.#nodeOptions), checked),
       ),
     );
   }
 
-  #refusal({ guestName, options }: DryRunCommand): DwcpError | null {
+  #refusal(command: DryRunCommand): DwcpError | null {
+    const { guestName } = command;
     if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRunsError(this.#nodeOptions.id);
-    const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
+    const refusal = this.#dependencies.admission.refusalToSend(command);
     const { leader, problem } = this.#nodeOptions.ownership.group();
     if (refusal !== null) return refusal;
     if (leader === null && problem !== null) return noQuorumError(guestName, problem);
@@ -166,7 +163,7 @@ export class DryRuns {
 
   #buildResult(
     run: DryRun,
-    { parameters, dirtyBytesPerSec }: SourceCheckResult,
+    { guest: { vmm, stopped }, parameters, dirtyBytesPerSec }: SourceCheckResult,
     destinationQemuStreamReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
     const { id: from, view } = this.#nodeOptions;
@@ -177,7 +174,7 @@ export class DryRuns {
     const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = parameters;
     const bytes = firstRoundBytesOf(parameters);
     const dirtyModel = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
-    const memory = run.guest.vmm?.memory;
+    const memory = vmm?.memory;
     const needsQemuStream = memory && parameters.allowPostcopy;
     const memoryReason =
       memory?.reason ??
@@ -188,6 +185,7 @@ export class DryRuns {
       to,
       memory: memoryReason === null ? 'direct' : 'stream',
       memoryReason,
+      ...(stopped && { isStopped: true }),
       disks,
       totalBytes: bytes,
       bytesPerSec,
@@ -210,10 +208,8 @@ export class DryRuns {
 
 const POSTCOPY_QEMU_STREAM_REASON = "post-copy needs QEMU's migration stream";
 
-function slowDirtyScanWarnings(
-  guest: Guest,
-  { maxDowntimeMs }: MigrationParameters,
-): readonly string[] {
+function slowDirtyScanWarnings({ guest, parameters }: SourceCheckResult): readonly string[] {
+  const { maxDowntimeMs } = parameters;
   const scanMs = guest.vmm?.lastScanMs() ?? 0;
   if (scanMs <= maxDowntimeMs) return [];
   return [
@@ -222,16 +218,19 @@ function slowDirtyScanWarnings(
 }
 
 function* checkSourceVm(
-  { id, guest, options }: DryRun,
+  { id, guestName, options }: DryRun,
+  managed: Guest | undefined,
   host: NodeActorOptions,
 ): Steps<SourceCheckResult> {
+  const guest = managed ?? (host.stoppedVms && (yield* host.stoppedVms.inspect(guestName)));
+  assert(guest !== undefined, 'any other VM was refused');
   const request = { ...options, mayGoDirect: () => host.view.flags.isOn('direct-memory') };
   const description = yield* describeForMigration(guest, request, host);
   const name = { migrationId: id, transferId: 0, epoch: 0 };
   const parameters = buildMigrationParameters(name, description, options, host.view.settings());
   if (!parameters.ok) throw parameters.error;
   yield* call((done) => preflightGuestAndStorage(guest, parameters.value, done));
-  return { parameters: parameters.value, dirtyBytesPerSec: yield* dirtyRateOf(guest) };
+  return { guest, parameters: parameters.value, dirtyBytesPerSec: yield* dirtyRateOf(guest) };
 }
 
 function* dirtyRateOf(guest: Guest): Steps<number | null> {

@@ -96,10 +96,20 @@ export class MigrationQueue {
     this.#dependencies = dependencies;
   }
 
+  get isEmpty(): boolean {
+    return this.#migrations.size === 0;
+  }
+
+  hasBegun(guestName: string): boolean {
+    return [...this.#migrations.values()].some(
+      ({ command, stage }) => command.guestName === guestName && stage === 'running',
+    );
+  }
+
   /** Begins the migration, queues it, or fails `command.done` with the reason. */
   take(command: MigrateCommand, context: NodeContext): void {
-    const { migrationId, guestName, options } = command;
-    const admissionError = this.#dependencies.admission.refusalToSend(guestName, options.to);
+    const { migrationId, options } = command;
+    const admissionError = this.#dependencies.admission.refusalToSend(command);
     const isLinkOpening =
       this.#dependencies.options.requestLinkIfDown?.(options.to) &&
       admissionError?.code === 'ERR_DWCP_PEER_UNREACHABLE';
@@ -337,8 +347,8 @@ export class MigrationQueue {
    * a cluster without a leader also counts as a reason.
    */
   #refusal({ command, wasPublishedAsWaiting }: QueuedMigration): DwcpError | null {
-    const { guestName, options } = command;
-    const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
+    const { guestName } = command;
+    const refusal = this.#dependencies.admission.refusalToSend(command);
     const { leader, problem } = this.#dependencies.options.ownership.group();
     if (refusal !== null || leader !== null || !wasPublishedAsWaiting) return refusal;
     return noQuorumError(guestName, problem ?? 'the cluster has no leader');
@@ -459,6 +469,7 @@ export class MigrationQueue {
   #waitReason({ guestName, options: { to } }: MigrateCommand): string {
     const { options, sessions } = this.#dependencies;
     if (sessions.isBeingVerified(guestName)) return "the VM's last migration is being verified";
+    if (options.view.heldStoppedVms.has(guestName)) return "the VM's last migration is ending";
     const isBlockedByFullLink = this.#waitingMigrations().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );

@@ -47,6 +47,7 @@ import type {
   SourceSessionResult,
   SourceSpec,
 } from '../../migration/source-options.ts';
+import { NO_PREPARATIONS } from '../../view/view.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
@@ -170,6 +171,10 @@ export class SessionTable {
     );
   }
 
+  hasSessionOf(guestName: string): boolean {
+    return [...this.#sessions.values()].some((session) => session.guestName === guestName);
+  }
+
   /** Whether the VM has arrived here, and is still being compared with its source. */
   isBeingVerified(guestName: string): boolean {
     return [...this.#sessions.values()].some(
@@ -261,7 +266,8 @@ export class SessionTable {
       ...spec,
       to: id,
       hypervisor,
-      getEmbedderPreparations: () => this.#options.view.embedderPreparations,
+      getEmbedderPreparations: () =>
+        kind === 'stopped' ? NO_PREPARATIONS : this.#options.view.embedderPreparations,
       bootId: this.#options.endReports?.bootId,
       shouldBootLostArrival: (vm, epoch) => this.#options.view.shouldBootLostArrival(vm, epoch),
       link: this.#links.get(from),

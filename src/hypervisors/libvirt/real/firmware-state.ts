@@ -19,10 +19,15 @@ export async function findMissingState(paths: readonly string[]): Promise<readon
   return missing;
 }
 
+/** The files that may hold the state at this path. */
+export function stateFilePathsOf(path: string): readonly string[] {
+  return TPM_STATE_FILES.map((each) => path + each);
+}
+
 async function hasState(path: string): Promise<boolean> {
   // The hook puts its copy of a TPM's directory back by itself.
   const inCopy = TPM_STATE_FILES.slice(1).map((file) => path + COPY_SUFFIX + file);
-  for (const file of [...TPM_STATE_FILES.map((each) => path + each), ...inCopy])
+  for (const file of [...stateFilePathsOf(path), ...inCopy])
     if (await hasContent(file)) return true;
   return false;
 }

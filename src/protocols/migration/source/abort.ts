@@ -6,6 +6,7 @@
 
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import type { MigrationParameters } from '../types.ts';
 import { recordKey } from '../types.ts';
 import { buildAbortCommand } from './log.ts';
 import { deleteOutgoingRecord } from './outgoing-record.ts';
@@ -39,7 +40,7 @@ export function abortUnlessIrreversible(state: SourceState, error: DwcpError): v
 export function onPeerAborted(state: SourceState, error: DwcpError): void {
   if (state.pendingAbortError?.code !== 'ERR_DWCP_PROTOCOL')
     return abortUnlessIrreversible(state, error);
-  state.failure = withVmLocationHint(error, state.options.parameters.guestName);
+  state.failure = withVmLocationHint(error, state.options.parameters);
 }
 
 /**
@@ -51,7 +52,7 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
   if (state.pendingAbortError !== null) return;
   state.pendingAbortError = error;
-  state.failure = withVmLocationHint(error, state.options.parameters.guestName);
+  state.failure = withVmLocationHint(error, state.options.parameters);
   for (const id of ['propose', 'prepare', 'loaded', 'verify', 'grace']) state.cancelTimer(id);
   if (state.isPrepareProposed)
     state.emit({ type: 'proposeUntilApplied', command: buildAbortCommand(state, error) });
@@ -70,8 +71,11 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
 }
 
 /** Adds the VM's location to the hint, because an operator asks that first. */
-function withVmLocationHint(error: DwcpError, guestName: string): DwcpError {
-  const locationHint = `"${guestName}" keeps running at the source.`;
+function withVmLocationHint(
+  error: DwcpError,
+  { guestName, guestKind }: MigrationParameters,
+): DwcpError {
+  const locationHint = `"${guestName}" ${guestKind === 'stopped' ? 'stays' : 'keeps running'} at the source.`;
   return new DwcpError(error.code, error.message, {
     hint: error.hint === null ? locationHint : `${locationHint} ${error.hint}`,
     cause: error,

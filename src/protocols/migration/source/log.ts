@@ -7,7 +7,8 @@ import type { SourceState } from './state.ts';
 export function buildPrepareCommand(state: SourceState): OwnershipCommand {
   const { parameters, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
-  const event = { memoryBytes: parameters.memoryBytes };
+  const { guestKind, memoryBytes } = parameters;
+  const event = guestKind === 'stopped' ? { detail: 'while stopped' } : { memoryBytes };
   const prepare = {
     type: 'prepare',
     vm,

@@ -98,6 +98,10 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   }
   const { vm } = outcome.value;
   if (isOwnedThroughThisMigration(state, vm)) return onCommitted(state);
+  if (hasArrivedStopped(state)) {
+    onCommitted(state);
+    return onPeerResumed(state, false);
+  }
   if (vm?.owner !== state.options.self) return onOwnershipLost(state, vm);
   if (isStillPreparedInLog(state, vm)) return state.setTimer('ask', OUTCOME_QUERY_RETRY_US);
   if (isDestinationMissingPages(state)) return onOwnershipLost(state, vm);
@@ -178,7 +182,7 @@ export function onHistoryAndOwnerChanged(
 
 /** Behind any later owner than the next migration's, there may be a boot. */
 function doubtArrivalUnlessLive(state: SourceState, vm: VmOwnership | null): void {
-  if (state.hasPeerResumedVm) return;
+  if (state.hasPeerResumedVm || state.options.parameters.guestKind === 'stopped') return;
   state.isArrivalInDoubt =
     vm?.by.type !== 'migrated' || vm.epoch > state.options.parameters.epoch + 1;
 }
@@ -257,9 +261,10 @@ function onAborted(state: SourceState): void {
   const { code, message } =
     state.abortCause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
+  const { guestName, guestKind } = state.options.parameters;
   state.logDecision('abort', `the migration was aborted: ${message}`);
   state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
-    hint: `"${state.options.parameters.guestName}" runs at the source again; start the migration again.`,
+    hint: `"${guestName}" ${guestKind === 'stopped' ? 'stays at the source' : 'runs at the source again'}; start the migration again.`,
   });
   resumeFrozenVm(state);
 }
@@ -343,6 +348,13 @@ function isAwaitingOutcome({ phase }: SourceState): boolean {
 /** Whether the commit is applied here and the source is waiting to hear that the VM runs. */
 function isAwaitingPeerResume({ phase }: SourceState): boolean {
   return phase === 'committed' || phase === 'unconfirmed' || phase === 'switching';
+}
+
+/** A destination unregisters a stopped VM once it has arrived, so only the history tells of that. */
+function hasArrivedStopped({ options, vmHistory }: SourceState): boolean {
+  const { guestKind, epoch } = options.parameters;
+  const hasLeftHere = vmHistory?.lastEpoch === epoch && vmHistory.migratedFrom === options.self;
+  return guestKind === 'stopped' && hasLeftHere;
 }
 
 /** Whether this migration gave the VM its current owner. */

@@ -54,7 +54,8 @@ export function selectDisks(
 ): DiskSelection {
   const { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false } = options;
   const choices = new Map(Object.entries(diskChoices));
-  for (const name of choices.keys()) if (!media.has(name)) throw unknownDiskError(name, media);
+  for (const name of choices.keys())
+    if (!media.has(name)) throw unknownDiskError(name, [...media.keys()]);
   const copied: SelectedDisk[] = [];
   const shared: SharedDisk[] = [];
   for (const [name, medium] of media) {
@@ -230,15 +231,15 @@ function conflictWithCopiedDisks(
  * A disk declared as shared must not be copied: other hosts would keep using the shared file, which
  * would lack the writes to the copy.
  */
-function cannotCopySharedDiskError(name: string, file: string): DwcpError {
+export function cannotCopySharedDiskError(name: string, file: string): DwcpError {
   const what = `disk "${name}" cannot be copied: ${file} is declared shared between the hosts (--shared-disk), and other hosts would keep using the outdated original`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: 'Migrate without copying this disk. If it is not really shared, repeat "dwcp vm adopt" without that --shared-disk, and also "dwcp vm define" if the VM was defined with it.',
   });
 }
 
-function unknownDiskError(name: string, media: ReadonlyMap<string, unknown>): DwcpError {
+export function unknownDiskError(name: string, names: readonly string[]): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `the VM has no disk "${name}"`, {
-    hint: `Its disks: ${[...media.keys()].join(', ') || 'none'}.`,
+    hint: `Its disks: ${names.join(', ') || 'none'}.`,
   });
 }

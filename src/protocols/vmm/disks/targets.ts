@@ -79,9 +79,12 @@ export function matchLocalFiles(
   records: RecordedImages,
 ): IncomingDisk {
   // A local file can be reused if its fingerprint matches and dwcp has no record of it. An image
-  // with a record came from a migration, and a later migration may overwrite it.
+  // with a record came from a migration, and a later migration may overwrite it. But a snapshot
+  // has since made a backing file of the one that a stopped VM once ran with here.
+  const isBackingFileNow = ({ state, isReadOnly }: StoredImageRecord): boolean =>
+    disk.isWholeFile === true && state === 'here' && !isReadOnly;
   const hasMatchingFile = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
-    found.get(file) === likeness && records.recordsOfFiles([file]).length === 0;
+    found.get(file) === likeness && records.recordsOfFiles([file]).every(isBackingFileNow);
   const hasIdenticalLocalImage = disk.target === null && hasMatchingFile(disk);
   return {
     disk,
@@ -237,8 +240,9 @@ function existingContentOf(
   const inUseObjection = objectionToTargetInUse(disk, evidence);
   if (inUseObjection !== null)
     throw unsuitableTargetError(disk, file, inUseObjection.why, inUseObjection.hint);
-  if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
-    const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
+  // A whole file keeps its path, but gets another name when a snapshot makes it a backing file.
+  if (record !== null && (record.vm !== vm || (record.disk !== disk.name && !disk.isWholeFile))) {
+    const hint = `${otherTargetHint(disk)} If that disk is no longer needed, remove ${record.path}.`;
     throw unsuitableTargetError(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
   }
   if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
@@ -299,13 +303,17 @@ function whyUnsafeToOverwrite(
 }
 
 function describeImageMismatch(disk: CopiedDisk, found: FoundImage): string | null {
+  if (disk.isWholeFile && found.isDevice && found.fileBytes > disk.sizeBytes)
+    return `it is too large, with ${found.fileBytes} bytes for a disk of ${disk.sizeBytes}`;
+  if (disk.isWholeFile && !found.isDevice && !disk.mayOverwrite) return null;
   if (found.isDevice) {
     const neededBytes = requiredDeviceBytes(disk);
     if (found.fileBytes >= neededBytes) return null;
     return `it is too small, with ${found.fileBytes} bytes where the full disk takes ${neededBytes} as ${disk.format}`;
   }
   const format = found.qcow2 === null ? 'raw' : 'qcow2';
-  if (format !== disk.format) return `its format is ${format}, but the disk is ${disk.format}`;
+  if (format !== disk.format && !disk.isWholeFile)
+    return `its format is ${format}, but the disk is ${disk.format}`;
   if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
   const sizeBytes = virtualSizeOf(disk, found);
   if (sizeBytes === disk.sizeBytes) return null;

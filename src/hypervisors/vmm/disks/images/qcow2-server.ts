@@ -1,5 +1,6 @@
 /**
- * A helper QEMU without a machine that creates one qcow2 image and serves it over NBD. That leaves
+ * A helper QEMU without a machine that creates one qcow2 image and serves it over NBD, or opens the
+ * files of a stopped VM. That leaves
  * the format to QEMU and needs no further program on the host. It is separate from the destination
  * QEMU, so that the latter can die and be replaced.
  */
@@ -42,7 +43,7 @@ export class Qcow2Server {
    * This helper QEMU's directory. It is laid out like a VM's run directory, so that a restarted
    * agent finds the leftover process and kills it.
    */
-  readonly #runDirectory: string;
+  readonly runDirectory: string;
 
   static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
     const runDirectory = makeRunDirectory(dataDir);
@@ -61,7 +62,21 @@ export class Qcow2Server {
   private constructor(qmp: Qmp, process: ProcessIdentity, runDirectory: string) {
     this.#qmp = qmp;
     this.#process = process;
-    this.#runDirectory = runDirectory;
+    this.runDirectory = runDirectory;
+  }
+
+  get monitor(): Pick<Qmp, 'execute'> {
+    return this.#qmp;
+  }
+
+  get pid(): number {
+    return this.#process.pid;
+  }
+
+  /** Opens a file of any format as a read-only raw disk. */
+  async openRaw(nodeName: string, filename: string): Promise<void> {
+    const node = { driver: 'raw', 'node-name': nodeName, file: await fileNode(filename) };
+    await this.#qmp.ask('blockdev-add', { ...node, 'read-only': true });
   }
 
   /**
@@ -94,7 +109,7 @@ export class Qcow2Server {
     backing?: readonly ImageLayer[],
   ): Promise<{ readonly location: ImageLocation; readonly backingFiles: readonly string[] }> {
     const qmp = this.#qmp;
-    const path = join(this.#runDirectory, 'nbd');
+    const path = join(this.runDirectory, 'nbd');
     const file = await fileNode(filename);
     const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
     const below = backing === undefined ? {} : { backing: await backingNode(backing) };
@@ -134,7 +149,7 @@ export class Qcow2Server {
 
   end(): Promise<void> {
     this.#qmp.close();
-    return killHelperAndCleanUp(this.#process, this.#runDirectory);
+    return killHelperAndCleanUp(this.#process, this.runDirectory);
   }
 
   async #awaitCreateJobError(): Promise<string | null> {

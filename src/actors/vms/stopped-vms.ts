@@ -1,0 +1,43 @@
+/** What the node needs of the cluster's VMs to migrate one that is stopped. */
+
+import type { Guest, Hypervisor } from '../../ports/hypervisor.ts';
+import {
+  AwaitUnregistered,
+  FindStoppedVm,
+  type FoundStoppedVm,
+} from '../../protocols/vms/stopped/departure.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+import { call, type Steps } from '../../util/steps.ts';
+import type { StoppedVmAccess } from '../node/options.ts';
+import type { VmAdopter } from './adoption.ts';
+import type { VmSubsystem } from './spawn.ts';
+
+/** `parts` is a function, because they are built on the node. */
+export function stoppedVmAccess(
+  inspect: NonNullable<Hypervisor['inspect']>,
+  parts: () => { readonly vms: VmSubsystem; readonly adoption: VmAdopter },
+): StoppedVmAccess {
+  function* find(vm: string): Steps<FoundStoppedVm & { readonly guest: Guest }> {
+    const { vms } = parts();
+    const found = yield* call<FoundStoppedVm>((done) =>
+      vms.run(new FindStoppedVm(vm, vms.knowledge), done),
+    );
+    yield* vms.startChecks.checkDisksAndWriters(vm, found.logged.spec);
+    return { ...found, guest: yield* call<Guest>((done) => inspect(found.logged, done)) };
+  }
+  return {
+    *inspect(vm) {
+      return (yield* find(vm)).guest;
+    },
+    *register(vm) {
+      const { guest, plan } = yield* find(vm);
+      const open = (done: Completion<Guest>): void => done(succeeded(guest));
+      yield* call<string>((done) => parts().adoption.adopt({ name: vm, plan, open }, done));
+      return guest;
+    },
+    awaitUnregistered: (vm, done) => {
+      const { vms } = parts();
+      vms.run(new AwaitUnregistered(vm, vms.knowledge), done);
+    },
+  };
+}

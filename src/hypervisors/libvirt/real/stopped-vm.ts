@@ -1,0 +1,139 @@
+/** Takes a stopped domain and the metadata of its snapshots out of one libvirt, and into another. */
+
+import type { LocalDomain, LocalLibvirt } from '../../../ports/domains.ts';
+import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
+import type { LibvirtDriverHost } from '../../../ports/libvirt/host.ts';
+import type {
+  LoggedVm,
+  NamedVmFile,
+  StoppedDomain,
+  StoppedVmDriver,
+} from '../../../ports/stopped-vm.ts';
+import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
+import { filesOfStoppedDomain } from '../../../protocols/libvirt/disks/stopped-files.ts';
+import { domainWithDisks } from '../../../protocols/libvirt/snapshots.ts';
+import { element, formatXml, parseXml } from '../../../protocols/libvirt/xml.ts';
+import { changedWhileStoppedError } from '../../../protocols/vms/stopped/departure.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { toPromise } from '../../../util/promised.ts';
+import { runSteps } from '../../../util/steps.ts';
+import { domainNameConflictError, unmanagedCopyError } from '../local-libvirt.ts';
+import { packSnapshots, unpackSnapshots, validateSnapshots } from '../snapshots.ts';
+
+export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
+  readonly disks: DiskHost;
+  readonly #host: LibvirtDriverHost;
+  readonly #libvirt: LocalLibvirt;
+
+  constructor(host: LibvirtDriverHost, libvirt: LocalLibvirt) {
+    this.#host = host;
+    this.#libvirt = libvirt;
+    this.disks = host.disks;
+  }
+
+  async read({ name, spec }: LoggedVm): Promise<StoppedDomain> {
+    assert(spec.kind === 'libvirt', 'this driver gets only domains');
+    const id = { name, uuid: spec.uuid };
+    const local = await this.#readInactive(id);
+    if (local?.isSaved) throw changedWhileStoppedError(name);
+    // The cluster keeps a definition that `virsh undefine` has removed.
+    if (local === null) return { kind: 'libvirt', uuid: id.uuid, xml: spec.xml };
+    const snapshots = packSnapshots(await this.#snapshotsOf(id));
+    return { kind: 'libvirt', uuid: id.uuid, xml: local.xml, ...(snapshots && { snapshots }) };
+  }
+
+  async filesOf(domain: StoppedDomain): Promise<readonly NamedVmFile[]> {
+    const snapshots = unpackSnapshots(domain) as readonly Snapshot[];
+    return filesOfStoppedDomain(parseXml(domain.xml), domain.uuid, snapshots);
+  }
+
+  async admit(name: string, domain: StoppedDomain, images: readonly string[]): Promise<void> {
+    const host = this.#host;
+    const id = { name, uuid: domain.uuid };
+    if (!this.#libvirt.isPresent()) throw noLibvirtError(name);
+    if (host.hook.problem) throw host.hook.problem;
+    await this.#readInactive(id);
+    const root = parseXml(domain.xml, "the source's domain XML");
+    host.checkXml(root, id);
+    const disks = images.map((file) => element('disk', {}, [element('source', { file })]));
+    for (const each of [root, domainWithDisks(id, disks)])
+      await toPromise((done) => host.checkXmlAndFiles(each, done));
+    await this.#validSnapshotsOf(name, domain);
+  }
+
+  async define(name: string, domain: StoppedDomain): Promise<void> {
+    await this.undefine(name, domain);
+    await toPromise((done) => this.#libvirt.define(formatXml(parseXml(domain.xml)), done));
+  }
+
+  async install(name: string, domain: StoppedDomain): Promise<void> {
+    const id = { name, uuid: domain.uuid };
+    const snapshots = await this.#validSnapshotsOf(name, domain);
+    await this.define(name, domain);
+    if (snapshots.length === 0) return;
+    const store = this.#host.snapshots;
+    await toPromise((done) => store.write(id.uuid, snapshots, done));
+    await this.#connected(async (libvirt) => {
+      for (const snapshot of snapshots)
+        await toPromise((done) => libvirt.defineSnapshot(id, snapshot, done));
+      store.remove(id.uuid);
+    }).catch((error) => {
+      // A snapshot that libvirt refuses must not keep the VM from starting. The agent keeps it, and
+      // reports it once the VM runs.
+      if (!this.#libvirt.isPresent()) throw error;
+    });
+  }
+
+  async undefine(name: string, domain: StoppedDomain): Promise<void> {
+    const id = { name, uuid: domain.uuid };
+    this.#host.snapshots.remove(id.uuid);
+    if ((await this.#readInactive(id)) === null) return;
+    await this.#connected(async (libvirt) => {
+      const snapshots = await toPromise<readonly Snapshot[]>((done) => libvirt.snapshots(id, done));
+      for (const snapshot of [...snapshots].reverse())
+        await toPromise((done) => libvirt.deleteSnapshotMetadata(id, snapshot, done));
+    });
+    await toPromise((done) => this.#libvirt.undefine(name, domain, done));
+  }
+
+  /** Rejects if libvirt runs the domain, or has another of its name. */
+  async #readInactive({ name, uuid }: DomainId): Promise<LocalDomain | null> {
+    const local = await toPromise<LocalDomain | null>((done) => this.#libvirt.read(name, done));
+    if (local !== null && local.uuid !== uuid) throw domainNameConflictError(name);
+    if (local?.isActive) throw unmanagedCopyError(name);
+    return local;
+  }
+
+  /** Includes those that an earlier migration could not yet give back to libvirt. */
+  async #snapshotsOf(id: DomainId): Promise<readonly Snapshot[]> {
+    const store = this.#host.snapshots;
+    const listed = await this.#connected((libvirt) =>
+      toPromise<readonly Snapshot[]>((done) => libvirt.snapshots(id, done)),
+    );
+    if (!store.has(id.uuid)) return listed;
+    const stored = await toPromise<readonly Snapshot[]>((done) => store.read(id.uuid, done));
+    const isListed = ({ kind, name }: Snapshot): boolean =>
+      listed.some((each) => each.kind === kind && each.name === name);
+    return [...listed, ...stored.filter((each) => !isListed(each))];
+  }
+
+  #validSnapshotsOf(name: string, launch: StoppedDomain): Promise<readonly Snapshot[]> {
+    const host = this.#host;
+    return toPromise((done) =>
+      runSteps(host.clock, validateSnapshots(host, { name, launch }), done),
+    );
+  }
+
+  async #connected<T>(work: (libvirt: LibvirtConnection) => Promise<T>): Promise<T> {
+    const libvirt = await toPromise<LibvirtConnection>((done) => this.#host.daemon.connect(done));
+    return await work(libvirt).finally(() => libvirt.close());
+  }
+}
+
+function noLibvirtError(name: string): DwcpError {
+  const what = `"${name}" is a domain, but libvirt does not run on this host`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Start libvirtd there, or choose another destination.',
+  });
+}

@@ -1,0 +1,48 @@
+/** A stopped VM migrates between simulated agents. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Start } from '../../../src/protocols/vms/start.ts';
+import { HOSTS, Site } from './site.ts';
+
+test('a stopped VM migrates there and back, and can start as soon as its receipt has come', () => {
+  const site = new Site(false);
+  for (const [at, [from, to]] of (
+    [
+      ['a', 'b'],
+      ['b', 'a'],
+    ] as const
+  ).entries()) {
+    site.migrate(from, to, at + 1);
+    const { isStopped, stoppedMs, verified, warnings } = site.awaitReceipt();
+    assert.deepEqual([isStopped, stoppedMs, verified, warnings], [true, 0, true, []]);
+    assert.equal(site.group.node(from).ownership.get('db'), null);
+    assert.deepEqual([...site.readyHosts], [to]);
+    site.awaitRest();
+    assert.deepEqual(site.bootableHosts(), [to]);
+  }
+  assert.deepEqual(site.bootedHosts, []);
+  const events = site.group.node('c').log.machine.events.about({ vm: 'db' });
+  assert.deepEqual(
+    events.filter(({ kind }) => kind !== 'definition').map(({ kind, detail }) => [kind, detail]),
+    [
+      ['migration', 'while stopped'],
+      ['migration', 'while stopped'],
+    ],
+  );
+});
+
+test('no host starts a stopped VM at any moment of its migration', () => {
+  const site = new Site(true);
+  const { group } = site;
+  site.migrate('a', 'b');
+  group.until(() => group.node('a').view.heldStoppedVms.has('db'), 'the source holds the VM');
+  let refusals = 0;
+  while (site.readyHosts.has('a') && !site.readyHosts.has('b')) {
+    const host = HOSTS[refusals % HOSTS.length] ?? '';
+    assert.equal(site.run(host, new Start('db', host, group.node(host).vms.knowledge)).ok, false);
+    refusals += 1;
+  }
+  assert.ok(refusals >= HOSTS.length);
+  assert.deepEqual(site.bootedHosts, []);
+  site.awaitReceipt();
+});
