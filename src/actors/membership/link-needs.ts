@@ -2,11 +2,10 @@
  * Computes which peers this host needs links to. Small clusters are a full mesh, so this matters
  * only in large ones.
  */
-import type { MigrationPhase } from '../../api.ts';
 import { chooseLogSources } from '../../protocols/membership/log-sources.ts';
 import { logUpstreamsOf } from '../../protocols/membership/upstreams.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import type { NodeView } from '../view/view.ts';
+import { isUnfinished, type NodeView } from '../view/view.ts';
 import type { PeerAddressBook } from './peer-address-book.ts';
 
 export interface LinkNeedsDependencies {
@@ -20,7 +19,6 @@ export interface LinkNeedsDependencies {
 const ON_DEMAND_LINKS_MAX = 256;
 /** How long a link stays open after `use` requested it. Call `use` again to keep it longer. */
 const LINK_USE_TTL_US = 2_000_000;
-const FINAL_PHASES: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
 export class LinkNeeds {
   gossipNeighbours: readonly string[] = [];
@@ -190,7 +188,7 @@ export class LinkNeeds {
    */
   #migrationPeers(): readonly string[] {
     return [...this.#dependencies.view.migrations.values()]
-      .filter(({ phase }) => !FINAL_PHASES.has(phase))
+      .filter(isUnfinished)
       .sort((a, b) => Number(a.isWaiting === true) - Number(b.isWaiting === true))
       .map(({ side, from, to }) => (side === 'source' ? to : from));
   }

@@ -34,7 +34,9 @@ export class DestinationStatusBuilder {
 
   status(result: DestinationResult | null, isLinked: boolean): SessionStatus {
     const { migrationId, from, to, begin } = this.#options;
-    const { phase, reason, failure } = this.#machine;
+    const { phase, reason, failure, isCancelled } = this.#machine;
+    const shownPhase =
+      isCancelled && phase === 'discarding' ? 'cancelled' : PUBLIC_PHASE_OF_DESTINATION[phase];
     const totalBytes = initialParameters(begin)?.memoryBytes ?? 0;
     // The source reports only whole rounds, so all is left until the first one has ended.
     const { round = 0, remainingBytes = totalBytes } = this.#lastRoundReport ?? {};
@@ -46,7 +48,7 @@ export class DestinationStatusBuilder {
       from,
       to,
       side: 'destination',
-      phase: result === null ? PUBLIC_PHASE_OF_DESTINATION[phase] : finalPhase(result),
+      phase: result === null ? shownPhase : finalPhase(result),
       round,
       totalBytes,
       goodputBytesPerSec: 0,

@@ -6,7 +6,7 @@
 
 import type { QemuCapabilityProbe } from '../../ports/vmm/host.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
-import type { NodeView } from '../view/view.ts';
+import { isUnfinished, type NodeView } from '../view/view.ts';
 
 type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
@@ -16,7 +16,6 @@ const CACHE_TTL_WHEN_IDLE_US = 2_000_000;
  * changes the VMs' memory and the free memory, but hardly their sum, which is what is cached.
  */
 const CACHE_TTL_DURING_MIGRATIONS_US = 60_000_000;
-const FINAL_PHASES = ['completed', 'failed', 'cancelled'];
 
 export function cachedCapacityReader(
   view: NodeView,
@@ -25,9 +24,7 @@ export function cachedCapacityReader(
   let lastReading: CapacityReading | null = null;
   let readAtUs = 0;
   return (nowUs) => {
-    const hasNoActiveMigration = [...view.migrations.values()].every(({ phase }) =>
-      FINAL_PHASES.includes(phase),
-    );
+    const hasNoActiveMigration = ![...view.migrations.values()].some(isUnfinished);
     if (
       lastReading !== null &&
       nowUs - readAtUs <

@@ -199,7 +199,7 @@ export class NodeView {
   }
 
   unfinishedMigrations(): readonly MigrationStatus[] {
-    return [...this.migrations.values()].filter(({ phase }) => !FINAL_PHASES.has(phase));
+    return [...this.migrations.values()].filter(isUnfinished);
   }
 
   /** Whether the migration waits for a cutover, even if its copy is not current yet. */

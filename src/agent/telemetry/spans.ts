@@ -4,11 +4,11 @@
  * destination joins the trace without any trace context on the wire.
  */
 import { createHash, randomBytes } from 'node:crypto';
+import { isUnfinished } from '../../actors/view/view.ts';
 import type { MigrationStatus } from '../../api.ts';
 
 /** More than the number of migrations that can be queued or running at once. */
 const TRACKED_MIGRATIONS_MAX = 4096;
-const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface Span {
   /**
@@ -44,7 +44,7 @@ export class MigrationSpans {
     const spanState = this.#migrations.get(migrationId);
     if (spanState === null || spanState?.stage === stage) return [];
     const startMs = spanState?.startMs ?? nowMs;
-    const isFinal = FINAL_PHASES.has(phase);
+    const isFinal = !isUnfinished({ phase });
     this.#trackMigration(migrationId, isFinal ? null : { startMs, stage, stageStartMs: nowMs });
     const migrationSpan: Span = {
       traceId: migrationId.padStart(32, '0'),

@@ -9,6 +9,7 @@ import { MigrationForwarder } from '../admin/forwarding.ts';
 import { SESSION_TTL_MS, WebUiAccess } from './access.ts';
 import { parseAction, performAction, REQUIRED_PERMISSIONS } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
+import { eventsDocument } from './events.ts';
 import { readStaticFiles } from './files.ts';
 import { TrafficHistory } from './history.ts';
 import { isAllowedHostHeader } from './host-check.ts';
@@ -91,6 +92,7 @@ export class WebUi {
     this.#viewReaders = new Map<string, ViewReader>([
       ...VIEWS.map((view) => [view, readView(view)] as const),
       ['overview', readView('group')],
+      ['events', (query) => eventsDocument(node, query)],
       ['history', () => this.#history.columns()],
       ['why', (query) => node.placement.explain(query.get('vm') ?? '')],
       ['plans', () => node.placement.plans()],

@@ -12,7 +12,7 @@ import { MigrationSummarizer, type MigrationSummary } from './migration-summariz
 import type { OtherHosts } from './other-hosts.ts';
 import type { WebUiAction } from './permissions.ts';
 
-export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
+export const VIEWS = ['moves', 'vms', 'inventory', 'unmanaged', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];
 
 /** The JSON objects that the web UI displays, keyed by `view/name`. */
@@ -46,6 +46,8 @@ export class WebUiViewBuilder {
       moves: () => this.#migrationDocuments(nowMs),
       vms: () => this.#vmDocuments(),
       inventory: () => this.#inventoryDocuments(),
+      unmanaged: () =>
+        this.#node.domains.unmanaged().map((each) => [`${each.host}/${each.name}`, each] as const),
       hosts: () => this.#hosts(),
       group: () => this.#groupDocuments(),
     };
@@ -128,6 +130,7 @@ export class WebUiViewBuilder {
           warnings: this.#node.warnings(),
           health: healthOf(this.#node),
           actions: this.#actions,
+          lastEventId: actorsByNode.get(this.#node)?.events.lastId ?? 0,
         },
       ],
     ];
@@ -155,6 +158,8 @@ function migrationDocument(migration: MigrationStatus, summary: MigrationSummary
     goodputBytesPerSec,
     maxBandwidth,
     hold: migration.hold,
+    downtimeMs: migration.receipt?.stoppedMs ?? null,
+    unverifiedReason: migration.receipt?.unverifiedReason ?? null,
     error,
   };
 }

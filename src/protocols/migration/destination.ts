@@ -97,6 +97,9 @@ export class DestinationStateMachine {
   get failure(): DwcpError | null {
     return this.#state.failure;
   }
+  get isCancelled(): boolean {
+    return this.#state.isCancelled;
+  }
   /** Post-copy: this host owns the VM, but part of its memory has yet to arrive. */
   get awaitsPostcopyPages(): boolean {
     return this.#state.awaitsPostcopyPages;
@@ -184,6 +187,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'applied':
       return onOwnershipApplied(state, input.vm);
     case 'cancel': {
+      state.isCancelled = true;
       const what = `the migration of "${state.guestName}" was cancelled at the destination`;
       return failBeforeCommit(
         state,

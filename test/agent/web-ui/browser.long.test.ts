@@ -6,9 +6,11 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { actorsByNode, type NodeActors } from '../../../src/actors/assembly/node-actors.ts';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
 import { WebUiAccess } from '../../../src/agent/web-ui/access.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
+import type { ClusterEvent, EventQuery } from '../../../src/ports/events.ts';
 import { Browser, hasBrowser } from '../../util/browser.ts';
 import { FakeNode } from '../fake-node.ts';
 import { CONSENSUS, RECEIPT, STATUS } from '../samples.ts';
@@ -174,9 +176,57 @@ test('the first view is an overview, and every view shows a lost quorum', { skip
   node.groupView = healthy;
 });
 
+test('the list of VMs has the unmanaged domains, and offers to migrate a stopped VM', {
+  skip,
+}, async (t) => {
+  const domain = {
+    name: 'fresh',
+    uuid: 'u',
+    host: 'd',
+    state: 'running',
+    isLeftover: false,
+  } as const;
+  t.mock.method(node.domains, 'unmanaged', () => [{ ...domain, reason: 'it was never adopted' }]);
+  t.mock.method(node.domains, 'summaries', async () => [
+    { vm: 'archive', memoryBytes: MIB, lastHost: 'd' },
+  ]);
+  await openView('vms', 'archive');
+  await browser.rowWith('Unmanaged domains', /^fresh\trunning\td\tit was never adopted$/);
+  await browser.rowWith('VMs', /^archive\tstopped\tlast on d\t/);
+  await browser.press('Migrate…', 'archive');
+  await browser.press('Migrate to a');
+  await browser.textWith('Finished');
+  assert.deepEqual(node.calls.at(-1), ['migrate', 'archive', { to: 'a' }]);
+});
+
+test('a long history shows its newest events, and says how many it leaves out', {
+  skip,
+}, async (t) => {
+  const migration = (id: number): ClusterEvent => ({
+    ...{ id, kind: 'migration', result: 'done', vm: `vm${id}`, from: 'a', host: 'b', epoch: 1 },
+    ...{ by: 'ann', via: 'plan', reason: 'drain of a', planId: 'p1', detail: null },
+    ...{ migrationId: `m${id}`, beganAtMs: 1.8e12 - 7300, atMs: 1.8e12, memoryBytes: MIB },
+  });
+  const all = Array.from({ length: 600 }, (_, id) => migration(id));
+  const list = ({ vm }: EventQuery) => all.filter((event) => event.vm === (vm ?? event.vm));
+  const events = { isKept: true, lastId: 599, list };
+  actorsByNode.set(node, { events } as unknown as NodeActors);
+  t.after(() => actorsByNode.delete(node));
+  await openView('events', 'For 100 older ones');
+  const [newest] = await browser.rows('Events');
+  assert.match(
+    `${newest}`,
+    /^2027-01-1\d [\d:]{8},migrated a -> b,vm599,ann \(plan p1\),drain of a,done$/,
+  );
+  await openView('moves?filter=vm599', 'The filter hides 499 of 500');
+  all.push({ ...migration(600), vm: 'vm599', result: 'failed' });
+  events.lastId = 600;
+  await browser.rowWith('Finished migrations', /\tvm599\ta → b\tfailed\t7\.3 s\t/);
+});
+
 test('a filter in the URL limits the rows shown', { skip }, async () => {
   await browser.go(`${address}/vms?filter=vm9`);
-  assert.match(await browser.textWith('vm9'), /The filter hides 8 of 9/);
+  await browser.textWith('The filter hides 8 of 9');
 });
 
 test("a button sends its action to the agent, and the web UI shows the agent's error", {

@@ -16,6 +16,7 @@ const MIB = 2 ** 20;
 /** At this rate a migration lasts until the test ends it. */
 const CRAWL_BYTES_PER_SEC = 64 * 1024;
 const RUNNING = 'Running migrations';
+const FINISHED = 'Finished migrations';
 
 let cluster: DemoCluster;
 let browser: Browser;
@@ -139,7 +140,16 @@ describe('the web UI', {
     beginMigration('db', { to: 'c', maxBandwidth: CRAWL_BYTES_PER_SEC });
     await open('/moves');
     await browser.rowWith(RUNNING, /^db.*Cancel/s);
-    for (const view of ['overview', 'vms', 'moves', 'hosts', 'group', 'plans', 'history']) {
+    for (const view of [
+      'overview',
+      'vms',
+      'moves',
+      'events',
+      'hosts',
+      'group',
+      'plans',
+      'history',
+    ]) {
       await open(`/${view}`);
       for (const width of [390, 768, 1050, 1280]) {
         await browser.resize(width);
@@ -164,7 +174,45 @@ describe('the web UI', {
     await browser.textWith('No migration is running');
     await settled(cluster);
     const { error } = (await clientOf(cluster, 'b').migrations()).at(-1) ?? {};
-    assert.equal(error?.hint, 'The VM stays on its source.');
+    assert.doesNotMatch(error?.hint ?? assert.fail('no hint'), /fix/i);
+    const row = await browser.rowWith(FINISHED, /\tweb\ta → b\tcancelled\t/);
+    assert.doesNotMatch(row.join(), /fix|fail/i);
+  });
+
+  test('every host lists finished migrations newest first, with their time and duration', async () => {
+    const expected = [
+      'web,a → b,cancelled',
+      'db,a → c,cancelled',
+      'web,b → a,done',
+      'web,a → b,done',
+    ];
+    const listed = async () => (await browser.rows(FINISHED)).map((row) => row.slice(1, 4).join());
+    await untilEqual(listed, expected, 'the list that grew while it was open');
+    await logIn('c');
+    await open('/moves');
+    await untilEqual(listed, expected, 'the list of a host that took no part');
+    for (const [time = '', , , , duration = ''] of await browser.rows(FINISHED)) {
+      assert.ok(Math.abs(Date.now() - Date.parse(time)) < 3_600_000, time);
+      assert.match(duration, /^[\d.]+ (ms|s|min)$/);
+    }
+    await open('/moves?filter=done');
+    await untilEqual(listed, expected.slice(2), 'the filtered list');
+  });
+
+  test('the history says who did what, narrows to one VM, and grows without a reload', async () => {
+    await open('/events');
+    await browser.rowWith('Events', /\tmigrated b -> a\tweb\toperator \(web UI\)\t.*\tdone$/);
+    await browser.evaluate(`{ const select = document.querySelector('select');
+      select.value = 'mail'; select.dispatchEvent(new Event('change')) }`);
+    const subjects = async () => [...new Set((await browser.rows('Events')).map((row) => row[2]))];
+    await untilEqual(subjects, ['mail'], "one VM's events");
+    const name = 'new & <b>odd';
+    await open(`/events?${new URLSearchParams({ vm: name })}`);
+    await browser.textWith('None yet');
+    await clientOf(cluster, 'b').startGuest('memory', name, { memoryBytes: MIB });
+    await untilEqual(subjects, [name], 'the first event of a new VM');
+    await clientOf(cluster, 'b').call('stopVm', { vm: name, force: true });
+    await browser.rowWith('Events', /\tstopped on b\t.*\toperator\t/);
   });
 
   test("a held migration shows the guest's true rate of writes, and another host cuts it over", async () => {

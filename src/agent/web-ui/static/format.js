@@ -14,3 +14,9 @@ export function dateAndTime(epochMs) {
   const offsetMs = new Date(epochMs).getTimezoneOffset() * 60_000;
   return new Date(epochMs - offsetMs).toISOString().slice(0, 19).replace('T', ' ');
 }
+
+export function duration(ms) {
+  if (ms === null) return '-';
+  if (ms < 1000) return `${Math.round(ms)} ms`;
+  return ms < 120_000 ? `${(ms / 1000).toFixed(1)} s` : `${Math.round(ms / 60_000)} min`;
+}

@@ -1,4 +1,5 @@
 /** Renders the cluster's running and finished migrations. */
+import { drawFinishedMigrations } from '/page/events.js';
 import { bytes, rate } from '/page/format.js';
 import { badge, filterBox, html, table } from '/page/table.js';
 import { vmLink } from '/page/vms.js';
@@ -18,7 +19,9 @@ export function drawMigrations(page) {
   const filter = page.query.get('filter');
   return html`<div class="bar"><h1>Migrations</h1>${filterBox(page)}</div>
     <h2>Running</h2>
-    ${runningTable(runningMigrations(page), page, filter)}`;
+    ${runningTable(runningMigrations(page), page, filter)}
+    <h2>Finished</h2>
+    ${drawFinishedMigrations(page)}`;
 }
 
 /** One for each migration, as its source reports it. If that does not answer, less is known. */

@@ -2,7 +2,7 @@
 import { hostTable, members } from '/page/hosts.js';
 import { runningMigrations, runningTable } from '/page/migrations.js';
 import { html } from '/page/table.js';
-import { needsAttention, vmTable } from '/page/vms.js';
+import { isStopped, needsAttention, vmTable } from '/page/vms.js';
 
 const ROWS_MAX = 12;
 
@@ -10,12 +10,12 @@ export function drawOverview(page) {
   const { group } = page;
   const hosts = members(page);
   const migrations = runningMigrations(page);
-  const rank = (vm) => (needsAttention(vm) ? 0 : ['stopped', 'off'].includes(vm.state) ? 2 : 1);
+  const rank = (vm) => (needsAttention(vm) ? 0 : isStopped(vm) ? 2 : 1);
   const vms = page
     .list('inventory')
     .sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
   return html`<div class="tiles">
-      ${quorumTile(group, hosts)}${hostsTile(hosts)}${vmsTile(vms)}${migrationsTile(migrations)}
+      ${quorumTile(group, hosts)}${hostsTile(hosts)}${vmsTile(vms, page.list('unmanaged').length)}${migrationsTile(migrations)}
     </div>
     ${drawNotes(group.health)}
     ${migrations.length > 0 && section('Running migrations', '/moves', migrations, (rows) => runningTable(rows, page))}
@@ -58,11 +58,12 @@ function hostsTile(hosts) {
   return tile('/hosts', 'Hosts up', figure, detail, down > 0 ? 'bad' : '');
 }
 
-function vmsTile(vms) {
+function vmsTile(vms, unmanaged) {
   const counts = {};
   for (const { state } of vms) counts[state] = (counts[state] ?? 0) + 1;
   const { running = 0, migrating = 0, fenced = 0, outcomeUnknown = 0, ...others } = counts;
-  const detail = counted({ ...others, frozen: fenced + outcomeUnknown }) || 'none is stopped';
+  const detail =
+    counted({ ...others, frozen: fenced + outcomeUnknown, unmanaged }) || 'none is stopped';
   const figure = `${running + migrating} of ${vms.length}`;
   return tile('/vms', 'VMs running', figure, detail, vms.some(needsAttention) ? 'bad' : '');
 }

@@ -25,7 +25,8 @@ function currentView() {
 }
 
 const currentQuery = () => new URLSearchParams(location.search);
-const addressToAsk = () => currentView().asks?.(currentQuery()) ?? null;
+const list = (view) => connection.list(view);
+const addressToAsk = () => currentView().asks?.({ query: currentQuery(), list }) ?? null;
 
 function go(address) {
   history.pushState(null, '', address);
@@ -52,10 +53,11 @@ async function ask() {
   const address = addressToAsk();
   if (address === null || address === pendingAddress || connection.state !== 'live') return;
   pendingAddress = address;
+  const [{ lastEventId }] = list('group');
   const answer = await request(address);
   if (address !== pendingAddress) return;
   pendingAddress = null;
-  asked = { address, ...answer };
+  asked = { address, lastEventId, ...answer };
   draw();
 }
 
@@ -79,7 +81,7 @@ function pageOf(group) {
   };
   return {
     group,
-    list: (view) => connection.list(view),
+    list,
     answer: asked.address === addressToAsk() ? asked.document : undefined,
     query: currentQuery(),
     setQuery,
@@ -125,9 +127,9 @@ function drawHeader(group) {
 }
 
 function draw() {
-  const [group] = connection.list('group');
+  const [group] = list('group');
   if (connection.state !== 'live') [asked, pendingAddress] = [{ address: null }, null];
-  else if (asked.address !== addressToAsk()) ask();
+  else if (asked.address !== addressToAsk() || asked.lastEventId !== group.lastEventId) ask();
   render(html`${drawHeader(group)}${drawBody(group)}`, document.body);
   document.title = `${group?.node ?? 'dwcp'} ${currentView().title}`;
 }
@@ -142,5 +144,5 @@ window.addEventListener('popstate', enterView);
 // A new link differs from the open page only in its fragment, so the browser does not reload.
 window.addEventListener('hashchange', () => connection.open());
 document.addEventListener('visibilitychange', () => connection.open());
-setInterval(ask, ASK_EVERY_MS);
+setInterval(() => (currentView().isPolled || asked.error) && ask(), ASK_EVERY_MS);
 connection.open();

@@ -1,30 +1,40 @@
 /** Lists the views, and renders those of the consensus and of the last hour. */
 import { Chart } from '/page/chart.js';
+import { drawEvents } from '/page/events.js';
 import { rate } from '/page/format.js';
 import { drawHosts } from '/page/hosts.js';
 import { drawMigrations } from '/page/migrations.js';
 import { drawNotes, drawOverview } from '/page/overview.js';
 import { drawFlags, drawPlans } from '/page/steering.js';
 import { html } from '/page/table.js';
-import { drawDestinations, drawVms } from '/page/vms.js';
+import { chosenVm, drawDestinations, drawVms } from '/page/vms.js';
 
-/** By path. `asks` gives the address of what a view needs besides the live feed. */
+/**
+ * By path. `asks` gives the address of what a view needs besides the live feed. It is fetched again
+ * after each event of the cluster, and every few seconds too if it `isPolled`.
+ */
 export const VIEWS = {
   overview: { title: 'Overview', draw: drawOverview },
   vms: { title: 'VMs', draw: drawVms },
-  moves: { title: 'Migrations', draw: drawMigrations },
+  moves: { title: 'Migrations', draw: drawMigrations, asks: () => '/events.json?kind=migration' },
+  events: { title: 'Events', draw: drawEvents, asks: ({ query }) => `/events.json?${vmOf(query)}` },
   hosts: { title: 'Hosts', draw: drawHosts },
   group: { title: 'Cluster', draw: drawCluster },
-  plans: { title: 'Plans', draw: drawPlans, asks: () => '/plans.json' },
-  flags: { title: 'Flags', draw: drawFlags, asks: () => '/flags.json' },
-  history: { title: 'Traffic', draw: drawTraffic, asks: () => '/history.json' },
+  plans: { title: 'Plans', draw: drawPlans, asks: () => '/plans.json', isPolled: true },
+  flags: { title: 'Flags', draw: drawFlags, asks: () => '/flags.json', isPolled: true },
+  history: { title: 'Traffic', draw: drawTraffic, asks: () => '/history.json', isPolled: true },
   why: {
     title: 'Placement',
     draw: drawDestinations,
-    asks: (query) => (query.has('vm') ? `/why.json?${query}` : null),
+    asks: (page) => (chosenVm(page)?.host ? `/why.json?${vmOf(page.query)}` : null),
+    isPolled: true,
     isTab: false,
   },
 };
+
+function vmOf(query) {
+  return new URLSearchParams([...query].filter(([key]) => key === 'vm'));
+}
 
 function drawCluster({ group }) {
   const { leader, problem, voters, term, commitIndex, appliedIndex, health } = group;

@@ -40,12 +40,12 @@ export function onIncomingFailed(state: DestinationState, error: DwcpError): voi
 
 export function onSourceAborted(state: DestinationState, code: string, reason: string): void {
   if (!state.canAbortUnilaterally) return;
-  state.failure =
-    code === 'ERR_DWCP_CANCELLED'
-      ? new DwcpError(code, reason, { hint: 'The VM stays on its source.' })
-      : new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`, {
-          hint: 'The log of the source host says why. Fix that cause, then migrate again.',
-        });
+  state.isCancelled = code === 'ERR_DWCP_CANCELLED';
+  state.failure = state.isCancelled
+    ? new DwcpError('ERR_DWCP_CANCELLED', reason, { hint: 'The VM stays on its source.' })
+    : new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`, {
+        hint: 'The log of the source host says why. Fix that cause, then migrate again.',
+      });
   beginDiscardingIncomingVm(state, reason);
 }
 

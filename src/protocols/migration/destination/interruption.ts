@@ -107,7 +107,7 @@ export function onOwnershipApplied(state: DestinationState, vm: VmOwnership | nu
     new DwcpError(
       'ERR_DWCP_CANCELLED',
       `migration ${state.options.migrationId} was aborted; "${state.guestName}" stays on ${state.options.from}`,
-      { hint: 'The log of the source host says why. Fix that cause, then migrate again.' },
+      { hint: 'See why with: dwcp events' },
     ),
   );
 }

@@ -53,6 +53,8 @@ export class DestinationState {
   progressText = 'not started';
   nowUs = 0;
   failure: DwcpError | null = null;
+  /** Somebody cancelled the migration. The code of `failure` does not tell: any abort of the source has it. */
+  isCancelled = false;
   guestReference: GuestReference | null = null;
   /**
    * The hypervisor operation in progress. `clearing` destroys a partly received VM whose transfer
