@@ -48,7 +48,7 @@ export async function runAgent(
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
   let stopWatchingFlagsFile = () => {};
-  const stopLoggingQuorum = logQuorumChanges(node, dependencies.logger);
+  const stopLoggingQuorum = logQuorumChanges(node, dependencies.logger, config.group.electionMs);
   let stopping: Promise<void> | null = null;
   const stop = () => {
     stopping ??= (async () => {

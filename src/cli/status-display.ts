@@ -1,6 +1,7 @@
 /** The text of `dwcp status`: the verdict, then the cluster at a glance, then this host's details. */
 import type { AgentStatus } from '../agent/admin/status-wire.ts';
 import type { Health } from '../agent/health.ts';
+import type { ClusterVm } from '../agent/inventory.ts';
 import { isUnreachable } from '../agent/vm-problems.ts';
 import type { ContentCacheCounters, GroupMember, PeerStatus } from '../api.ts';
 import { formatBytes, formatCount, formatRate } from '../util/units.ts';
@@ -10,16 +11,22 @@ import { describeHeldMigrations } from './migration-display.ts';
 import { formatTable } from './output.ts';
 import { describeOverrides } from './settings.ts';
 
+type VmState = Pick<ClusterVm, 'name' | 'state'>;
+
 const NAMES_SHOWN_MAX = 8;
 
-export function describeStatus(status: AgentStatus, members: readonly GroupMember[]): string {
+export function describeStatus(
+  status: AgentStatus,
+  members: readonly GroupMember[],
+  vms: readonly VmState[] | null,
+): string {
   const { health, group, peers } = status;
   const paragraphs = [
     [describeVerdict(health), ...describeHealth(health)],
     [
       `quorum      ${describeQuorum(status, members)}`,
       `hosts       ${describeHosts(members)}`,
-      `VMs         ${describeVms(status)}`,
+      `VMs         ${vms === null ? 'unknown; see: dwcp vm list --all' : describeVms(vms)}`,
       `failover    ${describeFailover(status)}`,
       `migrations  ${describeMigrations(status)}`,
     ],
@@ -79,16 +86,11 @@ function stateOf(member: GroupMember): string {
   return member.isDrained ? 'drained' : 'up';
 }
 
-function describeVms({ owners, vmProblems }: AgentStatus): string {
-  const troubledVms = new Set(vmProblems.map(({ vm }) => vm));
-  const activeVms = owners.flatMap(({ vm }) => (troubledVms.has(vm) ? [] : vm));
-  return describeGroups(
-    [
-      ['active', activeVms],
-      ['with a problem', [...troubledVms]],
-    ],
-    'none active',
-  );
+function describeVms(vms: readonly VmState[]): string {
+  const states = [...new Set(vms.map(({ state }) => state))].sort();
+  const namesIn = (state: string): string[] =>
+    vms.flatMap((vm) => (vm.state === state ? vm.name : []));
+  return describeGroups(states.map((state) => [state, namesIn(state)]));
 }
 
 function describeFailover({ survival }: AgentStatus): string {

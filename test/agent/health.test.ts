@@ -81,8 +81,8 @@ test('a lost quorum is logged once, and a brief election is not logged', (t) => 
   const events$ = new Subject<NodeEvent>();
   const lines: string[] = [];
   const logger = { warn: () => lines.push('lost'), info: () => lines.push('back') };
-  t.after(logQuorumChanges(Object.assign(new FakeNode(), { events$ }), logger));
-  for (const leaderlessMs of [2_000, 600_000]) {
+  t.after(logQuorumChanges(Object.assign(new FakeNode(), { events$ }), logger, 3_000));
+  for (const leaderlessMs of [9_000, 600_000]) {
     events$.next({ type: 'leader', leader: null, term: 1 });
     t.mock.timers.tick(leaderlessMs);
     events$.next({ type: 'leader', leader: 'b', term: 2 });
@@ -94,7 +94,9 @@ test('a leader that keeps changing is logged once in five minutes, and rare elec
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const events$ = new Subject<NodeEvent>();
   const warn = t.mock.fn();
-  t.after(logQuorumChanges(Object.assign(new FakeNode(), { events$ }), { warn, info: warn }));
+  t.after(
+    logQuorumChanges(Object.assign(new FakeNode(), { events$ }), { warn, info: warn }, 1_000),
+  );
   const warningsAfterElections = (count: number, everyMs: number): number => {
     for (let term = 0; term < count; term += 1) {
       events$.next({ type: 'leader', leader: term % 2 ? 'a' : 'b', term });

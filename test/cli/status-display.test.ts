@@ -45,7 +45,6 @@ test('the status begins with the verdict, and then has the cluster at a glance',
       { vm: 'mail', owner: 'c', epoch: 1, movingTo: null },
       { vm: 'web', owner: 'b', epoch: 1, movingTo: 'a' },
     ],
-    vmProblems: [{ vm: 'mail', cause: 'hostUnreachable', text: '' }],
     survival: [
       survival('db', 'lease', true),
       survival('mail', 'fencing', false),
@@ -54,24 +53,30 @@ test('the status begins with the verdict, and then has the cluster at a glance',
     waitingMoves: 2,
   };
   const members = [member('a'), member('b', { isDrained: true }), member('c', { health: 'dead' })];
-  assert.deepEqual(describeStatus(status, members).split('\n').slice(0, 8), [
+  const vms = [
+    { name: 'db', state: 'running' },
+    { name: 'mail', state: 'unreachable' },
+    { name: 'old', state: 'stopped' },
+    { name: 'web', state: 'migrating' },
+  ] as const;
+  assert.deepEqual(describeStatus(status, members, vms).split('\n').slice(0, 8), [
     'The cluster is not healthy.',
     'problem: c is unreachable',
     '',
     'quorum      yes: leader b, 2 of 3 voters reachable',
     'hosts       1 up (a); 1 drained (b); 1 unreachable (c)',
-    'VMs         2 active (db, web); 1 with a problem (mail)',
+    'VMs         1 migrating (web); 1 running (db); 1 stopped (old); 1 unreachable (mail)',
     'failover    1 protected (db); 1 after fencing (web); 1 would stay down (mail)',
     'migrations  1 running (web from b to a); 2 queued on this host',
   ]);
 });
 
 test('the status of a healthy cluster has no internals, and stays short with many VMs', () => {
-  const owners = Array.from({ length: 1000 }, (_, index) => {
-    return { vm: `vm${index}`, owner: 'a', epoch: 1, movingTo: null };
+  const vms = Array.from({ length: 1000 }, (_, index) => {
+    return { name: `vm${index}`, state: 'running' } as const;
   });
-  const text = describeStatus({ ...IDLE, owners }, [member('a'), member('b'), member('c')]);
+  const text = describeStatus(IDLE, [member('a'), member('b'), member('c')], vms);
   assert.match(text, /^The cluster is healthy\.\n/);
-  assert.match(text, /^VMs +1000 active \(vm0, .*vm7, \.\.\.\)$/m);
+  assert.match(text, /^VMs +1000 running \(vm0, .*vm7, \.\.\.\)$/m);
   assert.doesNotMatch(text, /\bera\b|\bterm\b|founded|dirty tracking/);
 });

@@ -3,8 +3,9 @@ import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api/node.ts';
 import { describeNoQuorum } from '../health.ts';
 
-/** An election takes a few seconds at most. */
-const NO_LEADER_WARN_DELAY_MS = 5_000;
+/** An election takes up to three timeouts, and links need a moment after a start. */
+const NO_LEADER_TIMEOUTS_MAX = 5;
+const NO_LEADER_WARN_DELAY_MS_MIN = 5_000;
 /** More elections than a reboot of each host in turn would cause. */
 const FLAPPING_ELECTIONS_MIN = 5;
 const FLAPPING_WINDOW_MS = 5 * 60_000;
@@ -16,7 +17,9 @@ const FLAPPING_HINT =
 export function logQuorumChanges(
   node: DwcpNode,
   logger: Pick<Logger, 'warn' | 'info'>,
+  electionMs: number,
 ): () => void {
+  const warnDelayMs = Math.max(NO_LEADER_WARN_DELAY_MS_MIN, NO_LEADER_TIMEOUTS_MAX * electionMs);
   let noLeaderTimer: NodeJS.Timeout | undefined;
   let isQuorumLost = false;
   let recentElections = 0;
@@ -32,7 +35,7 @@ export function logQuorumChanges(
   };
   const onLeaderChange = (leader: string | null): void => {
     clearTimeout(noLeaderTimer);
-    if (leader === null) noLeaderTimer = setTimeout(onQuorumLost, NO_LEADER_WARN_DELAY_MS).unref();
+    if (leader === null) noLeaderTimer = setTimeout(onQuorumLost, warnDelayMs).unref();
     else if (isQuorumLost) logger.info({ leader }, 'the cluster has a quorum again');
     else countElection();
     isQuorumLost = false;

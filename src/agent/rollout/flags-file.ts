@@ -2,13 +2,15 @@
  * Reloads the feature flags file. It polls, which also detects that the file, or a symlink to it,
  * was replaced.
  */
-import { readFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { parse as parseYaml } from 'yaml';
 import type { Flags } from '../../ports/rollout.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const FILE_POLL_INTERVAL_MS = 1000;
+/** The parser runs on the event loop, and its time grows with the square of the keys. */
+const FILE_KIB_MAX = 32;
 
 /**
  * Applies the file now and whenever it changes, and returns a function that stops polling. Throws
@@ -25,6 +27,8 @@ export function watchFlagsFile(
   let lastProblem = '';
   const reloadRules = (): DwcpError | null => {
     try {
+      if (statSync(file).size > FILE_KIB_MAX * 1024)
+        throw new Error(`it is larger than ${FILE_KIB_MAX} KiB`);
       const text = readFileSync(file, 'utf8');
       const isTruncated = text === '' && appliedText !== null;
       if (text !== appliedText) flags.setRules(isTruncated ? null : (parseYaml(text) ?? {}));

@@ -15,11 +15,14 @@ export function addStatusCommand(program: Command): void {
 }
 
 async function printStatus(options: ConnectionOptions): Promise<void> {
+  if (options.json)
+    return printResult(options, await withAgent(options, (client) => client.status()), '');
   const { describeStatus } = await import('../status-display.ts');
-  const [status, members] = await withAgent(options, (client) =>
-    Promise.all([client.status(), options.json ? [] : client.groupMembers()]),
+  // In an outage, the rest of the status matters more than a list of VMs that cannot be made.
+  const [status, members, vms] = await withAgent(options, (client) =>
+    Promise.all([client.status(), client.groupMembers(), client.clusterVms().catch(() => null)]),
   );
-  printResult(options, status, describeStatus(status, members));
+  printResult(options, status, describeStatus(status, members, vms));
 }
 
 async function printHealthCheck(options: ConnectionOptions): Promise<void> {
