@@ -12,9 +12,9 @@ import { trustsPeers } from '../../../protocols/vms/procedure.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 import { runSlice } from '../../../util/slices.ts';
-import type { Causes } from '../../events/causes.ts';
 import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { Causes } from '../../view/causes.ts';
 import type { WatchDependencies } from './watch.ts';
 
 type Message =
