@@ -43,13 +43,15 @@ export function drainHost(host: string, options: HostDrainOptions): Promise<void
       return await requireNoUnmanagedDomains(client, host);
     }
     await client.setDrained(host, true, goal);
+    const hasVmsToMigrate =
+      (await fetchVmNamesOfHost(client, host)).length > 0 ||
+      (options.stopped && (await client.call('listStoppedVms', { host })).names.length > 0);
     // An empty host needs no plan, and may be off already.
-    if ((await fetchVmNamesOfHost(client, host)).length > 0)
-      await runPlans(() => client.proposePlan(goal), wait, options);
+    if (hasVmsToMigrate) await runPlans(() => client.proposePlan(goal), wait, options);
     await requireNoVmsLeft(client, host);
     await requireNoUnmanagedDomains(client, host);
-    const text = `${host} is drained and has no VMs; afterwards run: dwcp host restore ${host}`;
-    printResult(options, { host, isDrained: true }, text);
+    const stoppedVms = await fetchStoppedVms(client, host);
+    printResult(options, { host, isDrained: true, stoppedVms }, describeDrained(host, stoppedVms));
   });
 }
 
@@ -74,6 +76,16 @@ export async function restoreHost(host: string, options: HostRestoreOptions): Pr
   if (options.return)
     await runPlans(() => ask((client) => client.proposePlan(goal)), wait, options);
   printResult(options, { host, isDrained: false }, `${host} takes VMs again`);
+}
+
+function describeDrained(host: string, stoppedVms: readonly string[]): string {
+  const nextStep = `afterwards run: dwcp host restore ${host}`;
+  if (stoppedVms.length === 0) return `${host} is drained and has no VMs; ${nextStep}`;
+  return [
+    `these stopped VMs have their disks on ${host}, and cannot start until it is restored: ${stoppedVms.join(', ')}`,
+    `  to take them along: dwcp host drain ${host} --stopped`,
+    `${host} is drained and runs no VMs; ${nextStep}`,
+  ].join('\n');
 }
 
 function waitOf({ wait, dryRun }: HostDrainOptions): BoundedWait {
@@ -126,7 +138,17 @@ async function fetchVmNamesOfHost(client: AdminClient, host: string): Promise<re
   return (await fetchClusterMember(client, host))?.vms ?? [];
 }
 
-/** A plan moves only running VMs, and a start or migration may have been under way. */
+/** An agent of 0.3.0 cannot tell. */
+async function fetchStoppedVms(client: AdminClient, host: string): Promise<readonly string[]> {
+  try {
+    return (await client.call('listStoppedVms', { host })).names;
+  } catch (error) {
+    if (error instanceof DwcpError && error.code === 'ERR_DWCP_PROTOCOL') return [];
+    throw error;
+  }
+}
+
+/** A start or migration may have been under way when the plan was made. */
 async function requireNoVmsLeft(client: AdminClient, host: string): Promise<void> {
   // Draining again waits until this agent has applied the plan's last migration.
   await client.setDrained(host, true);

@@ -17,7 +17,7 @@ export function describePlan(plan: Plan, now: Date): string {
   const { id, goal, moves: migrations, stays } = plan;
   const rows = migrations.map(({ vm, memoryBytes, from, to, estimate }) => [
     vm,
-    formatBytes(memoryBytes),
+    memoryBytes === 0 ? 'stopped' : formatBytes(memoryBytes),
     `${from} -> ${to}`,
     formatTimeOffset(estimate?.startMs),
     formatTimeOffset(estimate?.endMs),
@@ -59,6 +59,7 @@ function describeOptions(goal: PlanGoal): readonly string[] {
     '--throttle': goal.throttlePercentMax,
     '--allow-postcopy': goal.allowPostcopy,
     '--use-reserve': goal.usesReserve,
+    '--stopped': goal.includesStopped,
   }).flatMap(([flag, value = false]) => {
     if (value === false) return [];
     return value === true ? flag : `${flag} ${value}`;
@@ -161,6 +162,8 @@ export function describeHeldPlan({ id, moves: migrations, stays }: Plan): string
 }
 
 function displayedStateOf({ state, hold }: PlannedMove): string {
+  // It is the plan that was stopped, not the VM.
+  if (state === 'stopped') return 'not migrated';
   return hold === undefined ? state : 'holding';
 }
 

@@ -188,6 +188,8 @@ export interface PlanGoal {
   readonly throttlePercentMax?: number | undefined;
   /** Allows post-copy for each VM that can use it. A held migration never does. */
   readonly allowPostcopy?: boolean | undefined;
+  /** An `evacuate` or `restore` plan also migrates the stopped VMs that have local disks. */
+  readonly includesStopped?: boolean | undefined;
 }
 
 /** The options of a drain, which the cluster remembers for the host's `restore` plan. */
@@ -206,6 +208,7 @@ export interface PlannedMove {
   readonly vm: string;
   readonly from: string;
   readonly to: string;
+  /** 0 for a stopped VM. */
   readonly memoryBytes: number;
   readonly state: (typeof PLANNED_MIGRATION_STATES)[number];
   /**

@@ -11,6 +11,7 @@ import type { Random } from '../../ports/random.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record.ts';
+import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { runStepsWithoutClock } from '../../util/steps.ts';
 import { includesEarlierRelease } from '../compat/data-directory.ts';
@@ -33,6 +34,7 @@ import { VmOffRecords } from '../node/custody/off-records.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
 import type { CpuBudget, NodeActorOptions } from '../node/options.ts';
 import { checkRules, type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
+import { stoppedVmsOf } from '../placement/stopped-vms.ts';
 import type { PeerProtocol } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
@@ -216,6 +218,7 @@ function spawnActors(
     storage,
     solver,
     wallMs,
+    stoppedVms: stoppedVmsOf((): HostKnowledge => vms.knowledge),
   };
   const placement = onDemandLinks.serve(spawnPlacement(host, placementDependencies));
   const vms = new VmSubsystem(host, {

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { DrainOptions } from '../../ports/placement.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { OWNERSHIP_LIMITS } from '../../protocols/ownership/state.ts';
+import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { withDefaults } from '../../protocols/placement/goal-defaults.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
@@ -43,11 +44,13 @@ const DRAIN_DOCUMENT_KIND: DocumentKind<Drain> = {
 
 const OPTIONS_HINT = 'See the options of a drain with: dwcp host drain --help';
 
+type DrainsDependencies = ShelfDependencies & Pick<Cluster, 'stoppedVms'>;
+
 export class Drains {
   readonly #drainShelf: Shelf<Drain>;
-  readonly #dependencies: ShelfDependencies;
+  readonly #dependencies: DrainsDependencies;
 
-  constructor(dependencies: ShelfDependencies) {
+  constructor(dependencies: DrainsDependencies) {
     this.#drainShelf = new Shelf(dependencies, DRAIN_DOCUMENT_KIND);
     this.#dependencies = dependencies;
   }
@@ -74,8 +77,11 @@ export class Drains {
       // A repeated drain must not forget the VMs that have left since the first, nor how they left.
       const previous = this.has(host) ? this.#drainShelf.get(host) : null;
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
-      const vms = [...new Set([...(previous?.vms ?? []), ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
       const options = withDefaults(newOptions, previous?.options ?? {});
+      const stopped =
+        (options.includesStopped && this.#dependencies.stoppedVms?.tiedTo(host)) || [];
+      const names = new Set([...(previous?.vms ?? []), ...owned, ...stopped]);
+      const vms = [...names].slice(0, OWNERSHIP_LIMITS.vms);
       const hasOptions = Object.keys(options).length > 0;
       return succeeded({ ...previous, isDrained: true, vms, ...(hasOptions && { options }) });
     };

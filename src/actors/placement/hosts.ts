@@ -1,6 +1,6 @@
 /** Collects the facts about each host of the cluster that planning needs. */
 import type { HostRepute } from '../../ports/group/group.ts';
-import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
+import type { Cluster, HostFacts, StoppedVms } from '../../protocols/placement/cluster.ts';
 import type { Drains } from './drains.ts';
 
 export interface HostFactsReader {
@@ -20,6 +20,7 @@ export interface HostTableDependencies {
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
   readonly drains: Pick<Drains, 'has' | 'vmsAtLastDrain'>;
+  readonly stoppedVms: StoppedVms;
   readonly isShuttingDown: (host: string) => boolean;
   readonly ownerOf: (vm: string) => string | null;
   readonly reputes: () => readonly HostRepute[];
@@ -79,7 +80,7 @@ export class HostTable implements HostFactsReader {
     const quarantined = this.#dependencies
       .reputes()
       .flatMap((each) => (each.isQuarantined ? each.host : []));
-    const { rules, ownerOf, drains } = this.#dependencies;
+    const { rules, ownerOf, drains, stoppedVms } = this.#dependencies;
     const drained = byName.flatMap(({ name }) => (drains.has(name) ? name : []));
     const shuttingDown = byName.map(({ name }) => name).filter(this.#dependencies.isShuttingDown);
     const vmsAtLastDrainOf = (host: string): readonly string[] => drains.vmsAtLastDrain(host);
@@ -90,6 +91,7 @@ export class HostTable implements HostFactsReader {
       drained,
       shuttingDown,
       vmsAtLastDrainOf,
+      stoppedVms,
       rules: rules(),
       ownerOf,
     };

@@ -7,6 +7,7 @@ import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import { describeThrottle } from '../../protocols/migration/throttle-meter.ts';
+import type { StoppedVms } from '../../protocols/placement/cluster.ts';
 import {
   convergenceOptionsOf,
   MigrationOrderHandler,
@@ -34,7 +35,7 @@ export interface OrderExecutorDependencies {
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly random: Random;
-  /** The configured bandwidth limit per migration, which a plan cannot exceed; 0 is unlimited. */
+  readonly stoppedVms: StoppedVms;
 }
 
 export class MigrationOrderExecutor {
@@ -42,13 +43,19 @@ export class MigrationOrderExecutor {
   readonly #orderHandler: MigrationOrderHandler;
 
   constructor(dependencies: OrderExecutorDependencies) {
-    const { self, ownership, view } = dependencies;
+    const { self, ownership, view, stoppedVms } = dependencies;
     this.#dependencies = dependencies;
     this.#orderHandler = new MigrationOrderHandler({
       self,
       trustsPeers: () => trustsPeers(ownership),
       ownershipOf: (vm) => ownership.get(vm),
-      guest: (vm) => view.guests.get(vm),
+      hostOfStoppedVm: (vm) => stoppedVms.find(vm)?.host,
+      guest: (vm) =>
+        view.guests.get(vm) ??
+        [...view.migrations.values()].find(
+          ({ guest, side, phase }) =>
+            guest === vm && side === 'source' && ['preflight', 'precopy'].includes(phase),
+        ),
       heldMigrationOf: (vm) => {
         const {
           migrationId = '',
@@ -117,7 +124,7 @@ export class MigrationOrderExecutor {
       return { type: 'ended', migration, planner, outcome };
     });
     const { node, view, random } = this.#dependencies;
-    const { vm: guestName, to, maxDowntimeMs, disks } = migration;
+    const { vm: guestName, to, maxDowntimeMs, disks, mayBeStopped = false } = migration;
     const maxBandwidth = lowestLimit(
       migration.maxBandwidth,
       view.settings()['migrations.maxBandwidth'],
@@ -142,7 +149,14 @@ export class MigrationOrderExecutor {
     // flag can judge the result. The flag decided which bandwidth estimates the plan used.
     view.flags.evaluateAndRecord('prediction', ids.migrationId);
     context.effect(() => {
-      const tellResult = node.tell({ type: 'migrate', guestName, options, done, ...ids });
+      const tellResult = node.tell({
+        type: 'migrate',
+        guestName,
+        options,
+        mayBeStopped,
+        done,
+        ...ids,
+      });
       if (tellResult !== 'accepted')
         done(
           failed(

@@ -19,6 +19,7 @@ import {
   type PlanTable,
   searchPlan,
 } from '../../protocols/placement/plans/plan-table.ts';
+import { withStoppedVmsOfGoal } from '../../protocols/placement/stopped-vms.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { type InterruptibleWork, runSlice } from '../../util/slices.ts';
 import { receive } from '../host/receive.ts';
@@ -164,13 +165,14 @@ class PlacementActor {
   readonly #peersAwaitingOurFacts = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
-    const { peers, ownFacts, rules, drains } = options;
+    const { peers, ownFacts, rules, drains, stoppedVms } = options;
     this.#options = options;
     this.#hosts = new HostTable({
       peers,
       ownFacts,
       rules,
       drains,
+      stoppedVms,
       isShuttingDown: (host) => options.view.hostRecordOf(host)?.shutdown !== undefined,
       ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
       reputes: () => options.ownership.group().consensus.reputes,
@@ -329,10 +331,10 @@ class PlacementActor {
     // A report from before the question may lack a VM, which an evacuation would leave in silence.
     const queriedAtUs = untilUs - HOST_REPORT_TIMEOUT_US;
     if (request.type === 'propose') {
-      const cluster = this.#hosts.cluster(nowUs, queriedAtUs);
       const { drains, view } = this.#options;
       const lastDrain = drains.optionsOfLastDrain(request.goal.subject);
       const goal = completeGoal(request.goal, lastDrain, view.settings()['drain.disks']);
+      const cluster = withStoppedVmsOfGoal(this.#hosts.cluster(nowUs, queriedAtUs), goal);
       return this.#runInSlices(searchPlan(goal, cluster), context, (planned, now) =>
         this.#improvePlanWithSolver({ ...request, goal }, cluster, planned, now),
       );

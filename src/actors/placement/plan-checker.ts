@@ -104,10 +104,10 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
       ...messageFields,
       report: reportOf(check),
     }));
-    const { vm: guestName, to, disks } = order;
+    const { vm: guestName, to, disks, mayBeStopped = false } = order;
     const id = newMigrationIds(random).migrationId;
     const options = { to, ignoreRules: true, ...(disks && { disks }) };
-    const run = { id, guestName, options, linkBytesPerSec: 0 };
+    const run = { id, guestName, options, mayBeStopped, linkBytesPerSec: 0 };
     context.effect(() => {
       const tellResult = node.tell({ type: 'dryRun', step: 'begin', ...run, done });
       if (tellResult !== 'accepted') done(failed(tooManyDryRunsError(self)));
@@ -132,7 +132,8 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
         });
       }
       const { vm, from, to } = effect.route;
-      const order = { id, vm, to, disks: run.planRequest.goal.disks };
+      const { disks, includesStopped: mayBeStopped } = run.planRequest.goal;
+      const order = { id, vm, to, disks, mayBeStopped };
       if (from === self) this.onDryRunRequest(self, order, context);
       else context.effect(() => send(from, { type: 'checkOrder', ...order }));
     }

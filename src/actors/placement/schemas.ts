@@ -41,6 +41,7 @@ export const convergenceOptionsSchema = z.object({
 export const drainOptionsSchema = z.object({
   assumedBytesPerSec: amount.positive().optional(),
   usesReserve: z.boolean().optional(),
+  includesStopped: z.boolean().optional(),
   disks: z.enum(DISK_POLICIES).optional(),
   maxDowntimeMs: z.int().min(1).max(DOWNTIME_MS_MAX).optional(),
   ...convergenceOptionsSchema.shape,

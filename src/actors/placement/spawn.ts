@@ -23,7 +23,7 @@ export interface PlacementDependencies
   extends Pick<OwnFactsDependencies, 'self' | 'labels'>,
     Pick<
       PlacementOptions,
-      'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver' | 'wallMs'
+      'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver' | 'wallMs' | 'stoppedVms'
     >,
     Pick<ShelfDependencies, 'applied'> {
   readonly options: Pick<StartNodeOptions, 'placement'>;

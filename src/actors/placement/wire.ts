@@ -28,7 +28,8 @@ export type PlacementMessage =
   | ({ readonly type: 'checkReport'; readonly report: DryRunReport } & DryRunRequest);
 
 /** Asks a VM's host for a dry run. `id` names the checks of one plan. */
-export interface DryRunRequest extends Pick<PlanMigrationOrder, 'vm' | 'to' | 'disks'> {
+export interface DryRunRequest
+  extends Pick<PlanMigrationOrder, 'vm' | 'to' | 'disks' | 'mayBeStopped'> {
   readonly id: string;
 }
 
@@ -96,8 +97,14 @@ function checkReportFromWire(wire: dwcp.CheckReport): DryRunReport {
   return { type: 'passed', diskBytes, space, ...(warnings.length > 0 && { warnings }) };
 }
 
-function disksFromWire(disks: string | null): Pick<PlanMigrationOrder, 'disks'> {
-  return disks ? { disks: z.enum(DISK_POLICIES).parse(disks) } : {};
+function diskOptionsFromWire({
+  disks,
+  mayBeStopped,
+}: dwcp.CheckOrder | dwcp.MoveOrder): Pick<PlanMigrationOrder, 'disks' | 'mayBeStopped'> {
+  return {
+    ...(disks && { disks: z.enum(DISK_POLICIES).parse(disks) }),
+    ...(mayBeStopped && { mayBeStopped }),
+  };
 }
 
 function hostReplyToWire(facts: Omit<HostFacts, 'name'>): dwcp.IHostReply {
@@ -123,7 +130,7 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
     return {
       type: 'checkOrder',
       ...dryRunRequestSchema.parse(checkOrder),
-      ...disksFromWire(checkOrder.disks),
+      ...diskOptionsFromWire(checkOrder),
     };
   if (checkReport)
     return {
@@ -142,7 +149,7 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
       ...migrationOrderSchema.parse(moveOrder),
       ...convergenceOptionsOf(convergenceOptionsSchema.parse(convergenceOptionsOf(moveOrder))),
       ...hold,
-      ...disksFromWire(moveOrder.disks),
+      ...diskOptionsFromWire(moveOrder),
     };
   }
   if (!moveReport) return null;

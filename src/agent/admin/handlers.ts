@@ -14,6 +14,7 @@ import { bestTrackingBackend } from '../../native.ts';
 import type { VmPlace } from '../../ports/vms.ts';
 import { splitDirectories } from '../../protocols/settings/table.ts';
 import { Resume } from '../../protocols/vms/resume.ts';
+import { stoppedVmsTiedTo } from '../../protocols/vms/stopped/host.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { withSharedDirectories } from '../guest-options.ts';
@@ -190,6 +191,11 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       isDrained
         ? node.maintenance.drain(host, goal ? goalFromWire(goal) : {})
         : node.maintenance.reopen(host),
+    listStoppedVms: async ({ host }) => {
+      const { vms, calls } = actorsOf(node);
+      await calls.begin<void>((done) => vms.listings.catchUpAndParseDefinitions(done));
+      return { names: stoppedVmsTiedTo(host, vms.knowledge) };
+    },
     prepareShutdown: ({ isPowerOff }) => node.maintenance.prepareShutdown({ isPowerOff }),
     listDefinedVms: async () => ({
       json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),

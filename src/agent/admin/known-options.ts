@@ -28,6 +28,7 @@ export function refuseIgnoredPlanOptions(asked: PlanGoal, proposed: PlanGoal): v
     'maxDowntimeCeilingMs',
     'throttlePercentMax',
     'allowPostcopy',
+    'includesStopped',
   ] as const;
   refuseIfAny(
     names.filter((name) => asked[name] !== undefined && proposed[name] === undefined),

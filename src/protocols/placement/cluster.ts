@@ -92,6 +92,13 @@ export interface RunningPlan {
   readonly into: readonly string[];
 }
 
+/** The stopped VMs that can start only on one host, because of their local files. */
+export interface StoppedVms {
+  tiedTo(host: string): readonly string[];
+  /** Null for any other VM. */
+  find(vm: string): { readonly host: string; readonly machine: VmFacts['machine'] } | null;
+}
+
 export interface Cluster {
   /** The hosts, sorted by name. */
   readonly hosts: readonly HostFacts[];
@@ -106,6 +113,7 @@ export interface Cluster {
   readonly shuttingDown?: readonly string[];
   /** The VMs that a host had when it was last drained. */
   readonly vmsAtLastDrainOf?: (host: string) => readonly string[];
+  readonly stoppedVms?: StoppedVms;
   /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
   /** The VM's owner in the replicated log. Absent for a cluster that exists only as a model. */

@@ -6,14 +6,16 @@ import type { Plan, PlanGoal, PlannedMove } from '../../../src/ports/placement.t
 import { LIBVIRT_MACHINE_PROPERTY } from '../../../src/protocols/libvirt/definition.ts';
 import { lostImageError } from '../../../src/protocols/libvirt/disks/checks.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
+import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
 import { completeGoal } from '../../../src/protocols/placement/goal-defaults.ts';
 import { temporaryObstaclesOf } from '../../../src/protocols/placement/plans/obstacles.ts';
-import { searchPlan } from '../../../src/protocols/placement/plans/plan-table.ts';
+import { PlanTable, searchPlan } from '../../../src/protocols/placement/plans/plan-table.ts';
+import { withStoppedVmsOfGoal } from '../../../src/protocols/placement/stopped-vms.ts';
 import { localDiskError } from '../../../src/protocols/vmm/disks/selection.ts';
 import { vmBusyError } from '../../../src/protocols/vmm/source/jobs.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
 import { runToCompletion } from '../../../src/util/slices.ts';
-import { cluster, host, planned, vm } from './scene.ts';
+import { cluster, host, planned, vm, ways } from './scene.ts';
 
 const DRAIN: PlanGoal = { type: 'evacuate', subject: 'a' };
 const RESTORE: PlanGoal = { type: 'restore', subject: 'a' };
@@ -69,6 +71,43 @@ test("a restore waits for libvirt, for the hosts of its VMs, and for the end of 
   ]);
   const early = runToCompletion(searchPlan(RESTORE, { ...booting, shuttingDown: ['a'] }));
   assert.equal(early.ok || early.error.code, 'ERR_DWCP_PEER_UNREACHABLE');
+});
+
+/** `cold` is stopped and must stay apart from `db`. Host c has no free memory. */
+function withColdVmOn(diskHost: string): Cluster {
+  const ties = [{ type: 'apart', group: 'g', zone: 'host', count: 1 } as const];
+  const hosts = [
+    host('a', 8),
+    host('b', 8, { vms: [vm('db', 1)] }),
+    host('c', 1, { vms: [vm('big', 1)] }),
+  ];
+  return {
+    ...cluster(hosts, { cold: { ties }, db: { ties } }),
+    vmsAtLastDrainOf: () => ['cold'],
+    stoppedVms: {
+      tiedTo: (name) => (name === diskHost ? ['cold'] : []),
+      find: (name) => (name === 'cold' ? { host: diskHost, machine: {} } : null),
+    },
+  };
+}
+
+test('a stopped VM leaves and returns only when asked, obeys its rules, and needs no memory', () => {
+  for (const [goal, from, to] of [
+    [DRAIN, 'a', 'c'],
+    [RESTORE, 'c', 'a'],
+  ] as const) {
+    const group = withColdVmOn(from);
+    assert.deepEqual(ways(planned(withStoppedVmsOfGoal(group, goal), goal)), []);
+    const asked = { ...goal, includesStopped: true };
+    const steps = runToCompletion(searchPlan(asked, withStoppedVmsOfGoal(group, asked)));
+    const table = new PlanTable();
+    table.propose('p', asked, steps.ok ? steps.value : assert.fail(), 0);
+    table.run('p', 'alice', group, 0);
+    const orders = table
+      .onTick(0, group)
+      .map((each) => [each.from, each.migration.to, each.migration.mayBeStopped]);
+    assert.deepEqual(orders, [[from, to, true]]);
+  }
 });
 
 test('the remedy for a VM that stays comes before the cause', () => {

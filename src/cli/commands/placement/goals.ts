@@ -21,6 +21,7 @@ export interface PlanGoalOptions extends ConnectionOptions {
   readonly cutoverAt?: string;
   readonly assumeRate?: string;
   readonly useReserve?: true;
+  readonly stopped?: boolean;
   readonly disks?: DiskPolicy;
   readonly maxDowntime?: number;
   readonly maxDowntimeCeiling?: number;
@@ -91,6 +92,7 @@ export function goalOf(baseGoal: PlanGoal, options: PlanGoalOptions, now = new D
     withinMs: by === undefined ? undefined : parseMsUntilDeadline(by, now),
     assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
     usesReserve: useReserve,
+    includesStopped: options.stopped,
     hold,
     disks,
     cutoverAt: cutoverAt === undefined ? undefined : parseCutoverEpochMs(cutoverAt, now),

@@ -18,6 +18,10 @@ export function addMaintenanceCommands(parent: Command): void {
     "how long to wait for a VM's backup or other job, such as 2h; 0 does not wait",
     '1min',
   );
+  drain.option(
+    '--stopped',
+    'also migrate the stopped VMs that have local disks; the restore brings them back',
+  );
   drain.action(async (host: string, options: HostDrainOptions) => {
     const { drainHost } = await import('../../host-maintenance.ts');
     await drainHost(host, options);

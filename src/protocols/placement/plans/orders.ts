@@ -43,6 +43,7 @@ export interface PlanMigrationOrder extends Omit<MigrationOrder, 'from'>, Conver
   /** The downtime limit for this migration; 0 selects the source's default. */
   readonly maxDowntimeMs: number;
   readonly disks?: PlanGoal['disks'];
+  readonly mayBeStopped?: boolean | undefined;
 }
 
 /** One attempt at one migration of a plan. */
@@ -58,7 +59,9 @@ export interface OrderDependencies {
   readonly self: string;
   readonly trustsPeers: () => boolean;
   readonly ownershipOf: (vm: string) => VmOwnership | null;
-  /** Undefined when this host has no process of the VM. */
+  /** The host with the local files of a stopped VM. */
+  readonly hostOfStoppedVm?: (vm: string) => string | undefined;
+  /** Undefined when this host has no process of the VM, and is not sending its files. */
   readonly guest: (vm: string) => { readonly migrationId: string | null } | undefined;
   /** The VM's held migration from this host, if it has one. */
   readonly heldMigrationOf: (vm: string) => HeldMigration | undefined;
@@ -239,7 +242,8 @@ export class MigrationOrderHandler {
    * The status of an ordered VM that is already migrating or has already arrived, for example after
    * an agent restart. Null if the migration should start now.
    */
-  #reportIfMigratingOrArrived({ vm, to, hold }: PlanMigrationOrder): PlannedMigrationReport | null {
+  #reportIfMigratingOrArrived(order: PlanMigrationOrder): PlannedMigrationReport | null {
+    const { vm, to, hold, mayBeStopped } = order;
     const heldMigration = this.#dependencies.heldMigrationOf(vm);
     if (heldMigration !== undefined) {
       // A plan must not cut over or cancel a migration that somebody else holds.
@@ -249,7 +253,8 @@ export class MigrationOrderHandler {
     }
     const entry = this.#dependencies.ownershipOf(vm);
     const guest = this.#dependencies.guest(vm);
-    if (guest === undefined && entry?.owner === to)
+    const host = entry?.owner ?? (mayBeStopped && this.#dependencies.hostOfStoppedVm?.(vm));
+    if (guest === undefined && host === to)
       return completedReport(this.#dependencies.verificationProblemOf(vm));
     if (guest === undefined || guest.migrationId === null) return null;
     return { type: entry?.migration?.to === to || entry?.owner === to ? 'moving' : 'busy' };

@@ -4,6 +4,7 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import type { InterruptibleWork } from '../../../util/slices.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, planInterruptibly } from '../planning.ts';
+import { withStoppedVms } from '../stopped-vms.ts';
 import { unknownVmError } from '../unknown-vm.ts';
 import { convergenceOptionsOf, type MigrationAttempt, type PlanMigrationOrder } from './orders.ts';
 import { usesHeldMigrations } from './plan-holds.ts';
@@ -150,8 +151,18 @@ export class PlanTable {
       if (run.plan.state === 'ended') return [];
       const operator = run.plan.operator ?? '';
       const { goal } = run.plan;
-      const options = { ...convergenceOptionsOf(goal), ...(goal.disks && { disks: goal.disks }) };
-      return run.step({ type: 'beat', nowUs, cluster }).map(({ from, ...order }) => {
+      const options = {
+        ...convergenceOptionsOf(goal),
+        ...(goal.disks && { disks: goal.disks }),
+        ...(goal.includesStopped && { mayBeStopped: true }),
+      };
+      const planCluster = goal.includesStopped
+        ? withStoppedVms(
+            cluster,
+            run.plan.moves.map(({ vm }) => vm),
+          )
+        : cluster;
+      return run.step({ type: 'beat', nowUs, cluster: planCluster }).map(({ from, ...order }) => {
         const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? goal.maxDowntimeMs ?? 0;
         return {
           from,
