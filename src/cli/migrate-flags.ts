@@ -18,8 +18,8 @@ const PARSERS: Readonly<Record<string, Parser>> = {
   '<name=choice>': (_flag, text, before = {}) => addDiskChoice(text, before as object),
 };
 
-export function flagOf({ flag, help, choices, flagDefault }: OptionRow<unknown>): Option {
-  const option = new Option(flag, help).default(flagDefault);
+export function flagOf({ flag, help, choices }: OptionRow<unknown>): Option {
+  const option = new Option(flag, help);
   const [name = '', placeholder = ''] = flag.split(' ');
   const parse = PARSERS[placeholder];
   if (parse) return option.argParser((text, before) => parse(name, text, before));

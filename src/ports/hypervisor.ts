@@ -19,7 +19,6 @@ import type { GuestDescription } from './guest-description.ts';
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
 import type { Guest, GuestReference } from './hypervisor/guest.ts';
 import type { IncomingGuest, IncomingOptions } from './hypervisor/incoming.ts';
-import type { LoggedVm } from './stopped-vm.ts';
 import type { IncomingEndpoint } from './vmm/endpoint.ts';
 import type { MigrationWarnings } from './warnings.ts';
 
@@ -32,8 +31,6 @@ export type { GuestKind, IncomingEndpoint, ProcessKind };
 
 export interface Hypervisor {
   readonly kind: GuestKind;
-  /** Makes a guest of a stopped VM, so that it can migrate. It changes nothing. */
-  readonly inspect?: (vm: LoggedVm, done: Completion<Guest>) => void;
   /**
    * Takes over a running or frozen VM that an earlier agent process left. Null means that the
    * kernel knows its process to be gone. After any error, the process may be alive.

@@ -14,8 +14,8 @@ import {
   createQemuCapabilityProbe,
   hostArchitectureAndCpus,
 } from '../../hypervisors/qemu/cpu/host-machine.ts';
-import { stoppedQemuDriver } from '../../hypervisors/qemu/disks/stopped-vm.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu/driver/qemu-guest.ts';
+import { stoppedQemuDriver } from '../../hypervisors/qemu/driver/stopped-vm.ts';
 import { StoppedHypervisor } from '../../hypervisors/stopped/hypervisor.ts';
 import { realStoppedVmHost } from '../../hypervisors/stopped/real/host.ts';
 import { committableWithHugePagesBytes } from '../../hypervisors/vmm/host/free-memory.ts';

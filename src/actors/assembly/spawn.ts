@@ -5,6 +5,7 @@
  */
 
 import { NODE_DEFAULTS } from '../../api.ts';
+import { StoppedHypervisor } from '../../hypervisors/stopped/hypervisor.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
@@ -140,10 +141,11 @@ function spawnActors(
     new HostVolumes(host, dependencies.vms.volumes, { ...commonDependencies, warn });
   const hasJoinedOtherCluster = (): boolean =>
     !!formerIdentity && !hasHadClusterIdentity(log.machine, formerIdentity);
-  const inspectStoppedVm = dependencies.hypervisors.get('stopped')?.inspect;
+  const stopped = dependencies.hypervisors.get('stopped');
   const vmParts = (): { vms: VmSubsystem; adoption: VmAdopter } => ({ vms, adoption });
   const state = {
-    stoppedVms: inspectStoppedVm && stoppedVmAccess(inspectStoppedVm, vmParts),
+    stoppedVms:
+      stopped instanceof StoppedHypervisor ? stoppedVmAccess(stopped, vmParts) : undefined,
     view,
     ownership,
     volumes,

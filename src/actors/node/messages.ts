@@ -30,6 +30,7 @@ import type {
   MigrationParameters,
 } from '../../protocols/migration/types.ts';
 import type { ClaimInput } from '../../protocols/vms/claim.ts';
+import type { Settlement } from '../../protocols/vms/stopped/settlement.ts';
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
@@ -37,7 +38,6 @@ import type { ReceivedGuest } from '../migration/destination-options.ts';
 import type { DescriptionForMigration, OptionsWithDefaults } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
-import type { StoppedVmSettled } from './custody/stopped-vms.ts';
 import type { GuestState, ManagedGuest } from './managed-guest.ts';
 
 export interface MigrateCommand {
@@ -320,6 +320,12 @@ export interface DryRunCommand {
   /** As in `MigrateCommand`. */
   readonly mayBeStopped?: boolean;
   readonly done: Completion<MoveCheck>;
+}
+
+export interface StoppedVmSettled {
+  readonly type: 'stoppedVmSettled';
+  readonly guest: Guest;
+  readonly outcome: Outcome<Settlement>;
 }
 
 export interface SourceCheckResult {

@@ -17,7 +17,6 @@ export interface OptionRow<T> {
   readonly negatedHelp?: string;
   /** The values that the help lists and the shell completes. */
   readonly choices?: readonly string[];
-  readonly flagDefault?: T;
   readonly schema: (is: typeof schemas) => z.ZodType<T>;
 }
 

@@ -1,6 +1,7 @@
 /** What the node needs of the cluster's VMs to migrate one that is stopped. */
 
-import type { Guest, Hypervisor } from '../../ports/hypervisor.ts';
+import type { StoppedHypervisor } from '../../hypervisors/stopped/hypervisor.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
 import {
   AwaitUnregistered,
   FindStoppedVm,
@@ -14,7 +15,7 @@ import type { VmSubsystem } from './spawn.ts';
 
 /** `parts` is a function, because they are built on the node. */
 export function stoppedVmAccess(
-  inspect: NonNullable<Hypervisor['inspect']>,
+  driver: StoppedHypervisor,
   parts: () => { readonly vms: VmSubsystem; readonly adoption: VmAdopter },
 ): StoppedVmAccess {
   function* find(vm: string): Steps<FoundStoppedVm & { readonly guest: Guest }> {
@@ -23,7 +24,7 @@ export function stoppedVmAccess(
       vms.run(new FindStoppedVm(vm, vms.knowledge), done),
     );
     yield* vms.startChecks.checkDisksAndWriters(vm, found.logged.spec);
-    return { ...found, guest: yield* call<Guest>((done) => inspect(found.logged, done)) };
+    return { ...found, guest: yield* call<Guest>((done) => driver.inspect(found.logged, done)) };
   }
   return {
     *inspect(vm) {

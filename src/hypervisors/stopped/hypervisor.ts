@@ -28,13 +28,14 @@ export class StoppedHypervisor implements Hypervisor {
     this.#dependencies = dependencies;
   }
 
-  readonly inspect = (logged: LoggedVm, done: Completion<Guest>): void => {
+  /** Makes a guest of a stopped VM, so that it can migrate. It changes nothing. */
+  inspect(logged: LoggedVm, done: Completion<Guest>): void {
     const guestOf = (vm: StoppedVm): Guest =>
       this.#guestOf({ ...stoppedReferenceOf(logged.name, logged.lastEpoch, vm), logged });
     this.#dependencies.host.inspect(logged, (vm) =>
       done(vm.ok ? succeeded(guestOf(vm.value)) : vm),
     );
-  };
+  }
 
   adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     answerLater(this.#dependencies.clock, done, this.#guestOf(reference as StoppedReference));

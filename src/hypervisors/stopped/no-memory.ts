@@ -15,8 +15,16 @@ import { type Completion, succeeded } from '../../util/errors.ts';
 
 const EMPTY_ROUND: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: false };
 const NO_PROGRESS: TransferProgress = {
-  ...{ zeroPages: 0, duplicatePages: 0, deltaPages: 0, compressedPages: 0, rawPages: 0 },
-  ...{ rawBytes: 0, wireBytes: 0, ackedBytes: 0, remainingBytes: 0, dirtyBytesPerSec: 0 },
+  zeroPages: 0,
+  duplicatePages: 0,
+  deltaPages: 0,
+  compressedPages: 0,
+  rawPages: 0,
+  rawBytes: 0,
+  wireBytes: 0,
+  ackedBytes: 0,
+  remainingBytes: 0,
+  dirtyBytesPerSec: 0,
 };
 
 /** A port never answers inside the call. */

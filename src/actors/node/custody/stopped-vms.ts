@@ -6,17 +6,11 @@
 import type { Guest, StoppedGuest } from '../../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { type Settlement, settlementOf } from '../../../protocols/vms/stopped/settlement.ts';
-import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { DwcpError } from '../../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
 import type { GuestTable } from '../guests.ts';
-import type { NodeContext } from '../messages.ts';
+import type { NodeContext, StoppedVmSettled } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
-
-export interface StoppedVmSettled {
-  readonly type: 'stoppedVmSettled';
-  readonly guest: Guest;
-  readonly outcome: Outcome<Settlement>;
-}
 
 const RETRY_DELAY_US = { wait: 100_000, failure: 2_000_000 };
 

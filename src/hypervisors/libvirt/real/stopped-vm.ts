@@ -17,6 +17,7 @@ import { changedWhileStoppedError } from '../../../protocols/vms/stopped/departu
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
+import { shell } from '../../../util/shell.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { domainNameConflictError, unmanagedCopyError } from '../local-libvirt.ts';
 import { packSnapshots, unpackSnapshots, validateSnapshots } from '../snapshots.ts';
@@ -53,13 +54,16 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     const id = { name, uuid: domain.uuid };
     if (!this.#libvirt.isPresent()) throw noLibvirtError(name);
     if (host.hook.problem) throw host.hook.problem;
-    await this.#readInactive(id);
+    const hasOldDefinition = (await this.#readInactive(id)) !== null;
     const root = parseXml(domain.xml, "the source's domain XML");
     host.checkXml(root, id);
     const disks = images.map((file) => element('disk', {}, [element('source', { file })]));
     for (const each of [root, domainWithDisks(id, disks)])
       await toPromise((done) => host.checkXmlAndFiles(each, done));
-    await this.#validSnapshotsOf(name, domain);
+    const arriving = await this.#validSnapshotsOf(name, domain);
+    // A domain that started on another host without a migration has left its snapshots here.
+    const [left] = missingFrom(arriving, hasOldDefinition ? await this.#snapshotsOf(id) : []);
+    if (left !== undefined) throw leftSnapshotError(name, left);
   }
 
   async define(name: string, domain: StoppedDomain): Promise<void> {
@@ -113,9 +117,7 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     );
     if (!store.has(id.uuid)) return listed;
     const stored = await toPromise<readonly Snapshot[]>((done) => store.read(id.uuid, done));
-    const isListed = ({ kind, name }: Snapshot): boolean =>
-      listed.some((each) => each.kind === kind && each.name === name);
-    return [...listed, ...stored.filter((each) => !isListed(each))];
+    return [...listed, ...missingFrom(listed, stored)];
   }
 
   #validSnapshotsOf(name: string, launch: StoppedDomain): Promise<readonly Snapshot[]> {
@@ -135,5 +137,18 @@ function noLibvirtError(name: string): DwcpError {
   const what = `"${name}" is a domain, but libvirt does not run on this host`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Start libvirtd there, or choose another destination.',
+  });
+}
+
+function missingFrom(known: readonly Snapshot[], others: readonly Snapshot[]): readonly Snapshot[] {
+  return others.filter(
+    ({ kind, name }) => !known.some((each) => each.kind === kind && each.name === name),
+  );
+}
+
+function leftSnapshotError(vm: string, { kind, name }: Snapshot): DwcpError {
+  const what = `an old definition of "${vm}" there has the ${kind} "${name}", which would be lost`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `If you no longer need it, run there: ${shell`virsh ${`${kind}-delete`} ${vm} ${name} --metadata`}`,
   });
 }

@@ -66,7 +66,12 @@ function toCopiedDisk(
 ): CopiedDisk {
   const isNamed = choiceFor(name, options) === file;
   return {
-    ...{ name, file, nodeName, sizeBytes, usedBytes, likeness },
+    name,
+    file,
+    nodeName,
+    sizeBytes,
+    usedBytes,
+    likeness,
     format: 'raw',
     isWholeFile: true,
     topBytes: usedBytes,
