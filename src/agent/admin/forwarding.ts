@@ -173,11 +173,10 @@ export class MigrationForwarder {
   /** Null if the request is for this host. */
   #remoteOwnerOfVm(name: string): string | null {
     const node = this.#node;
-    const owner =
-      node.owners().find(({ vm }) => vm === name)?.owner ??
-      hostOfStoppedVm(name, actorsOf(node).vms.knowledge) ??
-      node.id;
-    this.#refuseIfNotAdopted(name);
+    const knowledge = actorsByNode.get(node)?.vms.knowledge;
+    const loggedOwner = node.owners().find(({ vm }) => vm === name)?.owner;
+    if (loggedOwner === undefined && !knowledge?.isDefined(name)) this.#refuseIfNotAdopted(name);
+    const owner = loggedOwner ?? (knowledge && hostOfStoppedVm(name, knowledge)) ?? node.id;
     if (owner === node.id || node.guests().some((guest) => guest.name === name)) return null;
     if (this.#isForwardingEnabled) return owner;
     throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `"${name}" is on "${owner}"`, {
@@ -186,8 +185,6 @@ export class MigrationForwarder {
   }
 
   #refuseIfNotAdopted(name: string): void {
-    const { vms, ownership } = actorsOf(this.#node);
-    if (ownership.get(name) !== null || vms.knowledge.isDefined(name)) return;
     const domain = this.#node.domains.unmanaged().find((each) => each.name === name);
     if (domain === undefined) return;
     const what = `"${name}" is a domain on "${domain.host}" that the cluster has not adopted`;

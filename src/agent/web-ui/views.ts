@@ -158,7 +158,7 @@ function migrationDocument(migration: MigrationStatus, summary: MigrationSummary
     goodputBytesPerSec,
     maxBandwidth,
     hold: migration.hold,
-    downtimeMs: migration.receipt?.stoppedMs ?? null,
+    downtimeMs: migration.receipt?.isStopped ? null : (migration.receipt?.stoppedMs ?? null),
     unverifiedReason: migration.receipt?.unverifiedReason ?? null,
     error,
   };

@@ -203,9 +203,22 @@ test('a long history shows its newest events, and says how many it leaves out', 
   skip,
 }, async (t) => {
   const migration = (id: number): ClusterEvent => ({
-    ...{ id, kind: 'migration', result: 'done', vm: `vm${id}`, from: 'a', host: 'b', epoch: 1 },
-    ...{ by: 'ann', via: 'plan', reason: 'drain of a', planId: 'p1', detail: null },
-    ...{ migrationId: `m${id}`, beganAtMs: 1.8e12 - 7300, atMs: 1.8e12, memoryBytes: MIB },
+    id,
+    kind: 'migration',
+    result: 'done',
+    vm: `vm${id}`,
+    from: 'a',
+    host: 'b',
+    epoch: 1,
+    by: 'ann',
+    via: 'plan',
+    reason: 'drain of a',
+    planId: 'p1',
+    detail: null,
+    migrationId: `m${id}`,
+    beganAtMs: 1.8e12 - 7300,
+    atMs: 1.8e12,
+    memoryBytes: MIB,
   });
   const all = Array.from({ length: 600 }, (_, id) => migration(id));
   const list = ({ vm }: EventQuery) => all.filter((event) => event.vm === (vm ?? event.vm));
