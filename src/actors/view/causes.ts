@@ -28,20 +28,6 @@ export class Causes {
     };
   }
 
-  async during<T>(
-    kind: EventKind,
-    subject: string,
-    cause: KnownCause,
-    work: () => T | Promise<T>,
-  ): Promise<T> {
-    const end = this.add(kind, subject, cause);
-    try {
-      return await work();
-    } finally {
-      end();
-    }
-  }
-
   /** Of two requests for the same work, the later is the one that escalates, as a forced stop does. */
   find(kind: EventKind, subject: string): KnownCause | undefined {
     const causes = this.#causesByWork.get(`${kind} ${subject}`);
