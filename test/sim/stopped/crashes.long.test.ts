@@ -51,3 +51,26 @@ test('a crash at any record leaves exactly one host that can start the VM, and i
 test('no failover boots a stopped VM whose host dies during its migration', () => {
   atEachRecord(true, (site) => site.pass(45));
 });
+
+test('a claim takes the VM back from a destination that died at the commit, and leaves it stopped', () => {
+  const site = new Site(false);
+  const { group } = site;
+  const { actor, log, view } = group.node('a');
+  let hasCrashed = false;
+  group.node('b').ownership.onChange((_vm, entry) => {
+    if (entry?.owner !== 'b' || hasCrashed) return;
+    hasCrashed = true;
+    group.world.schedule(group.world.nowUs, 'crash', 'b', null, () => group.host('b').crash());
+  });
+  site.migrate('a', 'b');
+  site.pass(30);
+  assert.ok(log.machine.get('db')?.owner === 'b' && view.heldStoppedVms.has('db'));
+  const claim = { guestName: 'db', operator: 'op', parameters: { resumeCopy: true } };
+  actor.tell({ type: 'claim', ...claim, done: () => {} });
+  group.until(() => log.machine.get('db') === null, 'the source has settled the VM', 60);
+  group.host('b').restart();
+  group.agents.boot(group.host('b'));
+  site.awaitRest();
+  assert.deepEqual([site.bootableHosts(), [...site.readyHosts]], [['a'], ['a']]);
+  assert.deepEqual(site.bootedHosts, []);
+});
