@@ -79,7 +79,8 @@ export class OwnershipLog {
     });
   }
 
-  append(command: OwnershipCommand, proposal: Proposal | null = null): void {
+  /** This log has an early data format, which takes no notes. */
+  append({ event: _, ...command }: OwnershipCommand, proposal: Proposal | null = null): void {
     this.entries.push({ command, proposal });
     for (const host of ['source', 'destination'] as const) this.#applyLater(host);
   }
