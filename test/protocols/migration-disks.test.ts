@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { fc } from '../util/fast-check.ts';
-import { assertMigrated } from './migration-scenes.ts';
+import { assertMigrated, settle } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;
@@ -72,5 +72,26 @@ describe('disks that are copied with a migration', () => {
       { name: 'vda', isEqual: true },
       { name: 'vdb', isEqual: false },
     ]);
+  });
+});
+
+describe("a stopped VM's files", () => {
+  const options = { verify: 'strict', pageCount: 1, guestKind: 'stopped', disks } as const;
+
+  it('are all compared before the commit', () => {
+    const world = new MigrationWorld(options);
+    while (!world.wasFrozenMessageSent) assert.ok(world.advance(0));
+    assert.equal(world.source.comparedPages, 9101);
+    assertMigrated(settle(world));
+    assert.equal(world.verification?.complete, true);
+  });
+
+  it('stay at the source when one block differs', () => {
+    const world = settle(new MigrationWorld({ ...options, damagedPage: 9100 }));
+    assert.deepEqual([world.settledBy, world.log.settled?.owner], ['stayed', 'a']);
+    assert.match(
+      world.source.failure?.message ?? '',
+      /1 of 9101 pages differ, first in disk "vdb"/,
+    );
   });
 });

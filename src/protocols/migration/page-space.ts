@@ -49,14 +49,19 @@ export function pageCountOf(sizes: MigrationSizes): number {
 }
 
 /**
- * Whether any verification happens after the VM has resumed. Disks are verified afterwards even in
- * `strict` mode, because reading a whole disk would take too long during the downtime.
+ * Where `strict` verification ends before the switchover. A running VM's disks follow afterwards,
+ * because reading a whole disk would take too long during the downtime.
  */
-export function isVerifiedAfterResume({
-  verify,
-  disks = [],
-}: Pick<MigrationParameters, 'verify' | 'disks'>): boolean {
-  return verify === 'after' || (verify === 'strict' && disks.length > 0);
+export function strictEndPageOf(parameters: MigrationParameters): number {
+  const isStopped = parameters.guestKind === 'stopped';
+  return isStopped ? pageCountOf(parameters) : memoryPageCountOf(parameters);
+}
+
+export function isVerifiedAfterResume(parameters: MigrationParameters): boolean {
+  const { verify } = parameters;
+  return verify === 'strict'
+    ? strictEndPageOf(parameters) < pageCountOf(parameters)
+    : verify === 'after';
 }
 
 /**

@@ -8,7 +8,7 @@ import type { Digests } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { checkDigestsComplete, totalPageCount } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
-import { regionIndexAt } from '../page-space.ts';
+import { regionIndexAt, strictEndPageOf } from '../page-space.ts';
 import { HEAD_START_US, type MigrationMessage } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import {
@@ -102,12 +102,8 @@ export function sendNextDigests(state: SourceState): void {
   state.emit({ type: 'digests', firstPage, pageCount: digestPiecePageCountAt(state, firstPage) });
 }
 
-/**
- * The page number at which verification ends. Before the switchover only RAM is verified; disks
- * follow afterwards.
- */
-function verificationEndPage({ phase, regions, pageCount }: SourceState): number {
-  return phase === 'strictVerify' ? (regions[0]?.endPage ?? 0) : pageCount;
+function verificationEndPage({ phase, options, pageCount }: SourceState): number {
+  return phase === 'strictVerify' ? strictEndPageOf(options.parameters) : pageCount;
 }
 
 export function onDigestsComputed(
@@ -166,17 +162,23 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
   }
   if (state.phase === 'verifying') return destroySource(state);
   if (differentPages === 0) return freezeForSwitchover(state);
-  beginAbort(
-    state,
-    new DwcpError(
-      'ERR_DWCP_VERIFY_FAILED',
-      `memory verification of "${state.options.parameters.guestName}" failed: ${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
-      {
-        hint: `The copy on ${state.options.to} is corrupt. Without KVM, QEMU can miss writes, so pause such a VM first. Otherwise test the memory of both hosts, and report a bug if it is sound.`,
-      },
-    ),
-    true,
-  );
+  beginAbort(state, differsBeforeCommitError(state, firstDifferent), true);
+}
+
+function differsBeforeCommitError(state: SourceState, firstPages: readonly number[]): DwcpError {
+  const { parameters, to } = state.options;
+  const counts = `${state.differentPages} of ${state.comparedPages} pages differ`;
+  const disk = state.regions.find((_, at) => state.differentPagesByRegion[at])?.disk;
+  if (disk) {
+    const what = `verification of "${parameters.guestName}" failed: ${counts}, first in disk "${disk.name}"`;
+    return new DwcpError('ERR_DWCP_VERIFY_FAILED', what, {
+      hint: `Either a program wrote to that file during the copy, or the copy on ${to} is corrupt. Migrate it again.`,
+    });
+  }
+  const what = `memory verification of "${parameters.guestName}" failed: ${counts}, first ${firstPages.slice(0, 4).join(', ')}`;
+  return new DwcpError('ERR_DWCP_VERIFY_FAILED', what, {
+    hint: `The copy on ${to} is corrupt. Without KVM, QEMU can miss writes, so pause such a VM first. Otherwise test the memory of both hosts, and report a bug if it is sound.`,
+  });
 }
 
 /**
