@@ -17,6 +17,7 @@ const SECRET_OPTIONS = [
   ['-hda', 'json:{"file":{"driver":"https","cookie":"S3CRET"}}'],
   ['-fw_cfg', 'name=opt/com.coreos/config,string=S3CRET'],
   ['-smbios', 'type=11,value=io.systemd.credential:root=S3CRET'],
+  ['-append', 'quiet oauth.client_secret=S3CRET'],
   ['-append', 'quiet rootpassword=S3CRET systemd.set_credential=a:S3CRET'],
 ];
 

@@ -4,7 +4,7 @@ import type { XmlElement } from '../../ports/libvirt/xml.ts';
 
 const HIDDEN = '(hidden)';
 /** `key-secret` and `password-secret` only name an object, so they are not among these. */
-const SECRET_KEY = String.raw`[\w.-]*?(?:pass(?:word|wd|phrase)?|pwd|token|cookie|credential\w*|key)|secret`;
+const SECRET_KEY = String.raw`[\w.-]*?(?:pass(?:word|wd|phrase)?|pwd|token|cookie|credential\w*|key|_secret)|secret`;
 /** These carry credentials for the guest, or a secret object's value, under harmless keys. */
 const EXTRA_KEY_BY_OPTION: Readonly<Record<string, string>> = {
   object: 'data',

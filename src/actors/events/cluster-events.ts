@@ -78,17 +78,19 @@ export class ClusterEvents {
     });
   }
 
-  /** A migration may end before the log has heard of it, as when it is cancelled in the queue. */
+  /** A migration may end before the log has heard of it, as in the queue, or fail after its commit. */
   #reportIfFailed({ migrationId, side, phase, error, ...status }: MigrationStatus): void {
     if (side !== 'source' || (phase !== 'failed' && phase !== 'cancelled')) return;
     const { guest: vm, from, to: host, totalBytes: memoryBytes } = status;
-    if (this.list({ vm }).some((event) => event.migrationId === migrationId)) return;
+    const recorded = this.list({ vm }).findLast((event) => event.migrationId === migrationId);
+    if (recorded !== undefined && recorded.result !== 'done') return;
     const route = { vm, from, host, migrationId, memoryBytes };
-    const outcome = { result: phase, detail: error?.message ?? null };
+    const detail = this.causes.detailOfEnd(migrationId, phase, error?.message ?? '');
     this.report({
       kind: 'migration',
       ...route,
-      ...outcome,
+      result: phase,
+      detail,
       ...this.causes.ofMigration(migrationId),
     });
   }

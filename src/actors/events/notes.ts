@@ -43,7 +43,6 @@ export class EventNotes {
   #defaultNoteOf(command: OwnershipCommand): EventNote | null {
     switch (command.type) {
       case 'commit':
-      case 'abort':
       case 'unregister':
       case 'report':
         return {};
@@ -52,6 +51,11 @@ export class EventNotes {
       case 'prepare': {
         const migrationId = migrationIdOfAttempt(command.migrationId);
         return { migrationId, ...this.#causes.ofMigration(migrationId) };
+      }
+      case 'abort': {
+        const migrationId = migrationIdOfAttempt(command.migrationId);
+        const detail = this.#causes.detailOfEnd(migrationId, command.event?.result, command.reason);
+        return { detail };
       }
       case 'claim':
         return this.#causeOfClaim(command.vm, command.operator);

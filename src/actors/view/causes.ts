@@ -3,9 +3,11 @@
  * before it reaches the log, so its cause waits here instead of travelling with it.
  */
 
-import type { Cause, EventKind } from '../../ports/events.ts';
+import type { Cause, EventKind, EventResult } from '../../ports/events.ts';
 
 export type KnownCause = Pick<Cause, 'via'> & Partial<Cause>;
+
+type MigrationCause = KnownCause & { readonly cancelledBy?: string };
 
 /** This exceeds what a host can queue. */
 const MIGRATIONS_MAX = 2_048;
@@ -14,7 +16,7 @@ export class Causes {
   /** For work that nobody has announced. An agent replaces it, because no program embeds it. */
   fallback: KnownCause = { via: 'program' };
   readonly #causesByWork = new Map<string, readonly KnownCause[]>();
-  readonly #causeByMigration = new Map<string, KnownCause>();
+  readonly #causeByMigration = new Map<string, MigrationCause>();
 
   /** `subject` is the VM, the host or the setting's key. Call the result when the work has ended. */
   add(kind: EventKind, subject: string, cause: KnownCause): () => void {
@@ -39,10 +41,20 @@ export class Causes {
   }
 
   /** A migration outlasts its request, so its cause stays until many others have come. */
-  attributeMigration(migrationId: string, cause: KnownCause): void {
+  attributeMigration(migrationId: string, cause: MigrationCause): void {
     this.#causeByMigration.set(migrationId, cause);
     const [oldest = ''] = this.#causeByMigration.keys();
     if (this.#causeByMigration.size > MIGRATIONS_MAX) this.#causeByMigration.delete(oldest);
+  }
+
+  attributeCancel(migrationId: string, by: string): void {
+    this.attributeMigration(migrationId, { ...this.ofMigration(migrationId), cancelledBy: by });
+  }
+
+  /** What the history says about a migration that has ended with `message`. */
+  detailOfEnd(migrationId: string, result: EventResult | undefined, message: string): string {
+    const by = result === 'cancelled' && this.#causeByMigration.get(migrationId)?.cancelledBy;
+    return by ? `cancelled by ${by}` : message;
   }
 
   ofMigration(migrationId: string): KnownCause {

@@ -60,6 +60,7 @@ const LOCAL_HANDLERS: {
   readonly [M in UnaryMethod]: (
     node: DwcpNode,
     request: Request<M>,
+    operator: string,
   ) => Reply<M> | Promise<Reply<M>>;
 } = {
   listGuests: (node) => ({ guests: node.guests() }),
@@ -70,7 +71,10 @@ const LOCAL_HANDLERS: {
   listUnmanagedDomains: async (node) => ({ names: await node.domains.local('unmanagedRunning') }),
   listMigrateOptions: () => ({ names: Object.keys(MIGRATE_OPTIONS) }),
   checkMove: (node, request) => node.checkMove(request.guest, migrateOptionsFromWire(request)),
-  cancel: (node, { migrationId }) => node.cancel(migrationId),
+  cancel: (node, { migrationId }, operator) => {
+    actorsByNode.get(node)?.events.causes.attributeCancel(migrationId, operator);
+    return node.cancel(migrationId);
+  },
   limitMigration: (node, { migrationId, bytesPerSec }) =>
     node.setMigrationBandwidth(migrationId, bytesPerSec),
 };
@@ -147,7 +151,8 @@ export class MigrationForwarder {
     request: Request<M>,
     operator: string,
   ): Promise<Reply<M>> {
-    if (host === null || host === this.#node.id) return LOCAL_HANDLERS[method](this.#node, request);
+    if (host === null || host === this.#node.id)
+      return LOCAL_HANDLERS[method](this.#node, request, operator);
     return (await this.#forwardCall(host, method, request as never, operator)) as Reply<M>;
   }
 

@@ -22,10 +22,12 @@ export function clusterMoves(
   const reportedMoves = reported.map(({ profile: _, ...move }) => move);
   // A migration that has committed is still verified, and may yet fail. Its source knows best.
   const reportedIds = new Set(reported.map(({ migrationId }) => migrationId));
-  const recordedMoves = events
-    .filter(({ kind, migrationId }) => kind === 'migration' && !reportedIds.has(migrationId))
-    .map((event) => moveOf(event, nowMs));
-  return [...recordedMoves, ...reportedMoves].sort((a, b) => b.ageMs - a.ageMs);
+  const lastMoveById = new Map(
+    events
+      .filter(({ kind, migrationId }) => kind === 'migration' && !reportedIds.has(migrationId))
+      .map((event) => [event.migrationId, moveOf(event, nowMs)]),
+  );
+  return [...lastMoveById.values(), ...reportedMoves].sort((a, b) => b.ageMs - a.ageMs);
 }
 
 function moveOf(event: ClusterEvent, nowMs: number): GroupMove {

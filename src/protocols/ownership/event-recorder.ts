@@ -64,7 +64,7 @@ export class EventRecorder {
         return this.#close(command.vm, {
           result: 'failed',
           ...outcomeIn(note),
-          detail: command.reason,
+          detail: note.detail ?? command.reason,
         });
       case 'claim':
         if (before?.epoch === command.epoch) this.#onClaimed(command, before.owner);
@@ -99,14 +99,18 @@ export class EventRecorder {
   }
 
   /** For what changes no table. Under PBFT one host's word must not put a VM anywhere. */
-  onReported({ event: note = {} }: Command<'report'>): void {
+  onReported({ host, event: note = {} }: Command<'report'>): void {
     const { kind, result = 'done', vm, migrationId } = note;
     if (result === 'done' && kind !== 'fencing' && kind !== 'agentStart') return;
     const events = this.#state.events.about(note);
     if (migrationId) {
-      // The migration's own commands tell its result, unless it never came to those.
       const isKnown = (act?: EventNote): boolean => act?.migrationId === migrationId;
-      if (events.some(isKnown) || isKnown(this.#openActByVm.get(vm ?? ''))) return;
+      const known = events.findLast(isKnown);
+      // Verification goes on after the commit, and only the source learns of a difference.
+      if (known?.result === 'done' && known.from === host)
+        this.#add({ ...known, result, atMs: note.atMs ?? 0, detail: note.detail ?? null });
+      // Otherwise the migration's own commands tell its result, unless it never came to those.
+      if (known !== undefined || isKnown(this.#openActByVm.get(vm ?? ''))) return;
     }
     const last = events.findLast((event) => event.kind === kind);
     const isRetry = result !== 'done' && !migrationId && last === events.at(-1);

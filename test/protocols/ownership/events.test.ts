@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { EventNotes } from '../../../src/actors/events/notes.ts';
+import { Causes } from '../../../src/actors/view/causes.ts';
 import type { EventNote } from '../../../src/ports/events.ts';
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
@@ -90,7 +92,7 @@ test('a migration has one event, with its result, and dwcp moves lists it', () =
   const committed = log.prepare('m3');
   log.must({ type: 'commit', ...committed, event: { atMs: 3000 } });
   assert.equal(log.apply({ ...abort, ...committed }), 'migrationDecided');
-  const event = { kind: 'migration', result: 'failed', vm: VM, migrationId: 'm3' } as const;
+  const event = { kind: 'migration', result: 'failed', vm: VM, migrationId: 'm1' } as const;
   log.must({ type: 'report', host: 'a', event });
   assert.deepEqual(log.lines, [
     'migration a -> b failed | ada | why',
@@ -113,6 +115,39 @@ test('a migration has one event, with its result, and dwcp moves lists it', () =
     operator: 'ada',
     planId: null,
   });
+});
+
+test('a migration that its source finds different after the commit counts as failed', () => {
+  const log = new RetriedLog().start('a');
+  log.must({ type: 'commit', ...log.prepare('m1') });
+  for (const host of ['c', 'a']) {
+    const failure = { kind: 'migration', result: 'failed', detail: `${host} says so` } as const;
+    log.must({ type: 'report', host, event: { ...failure, vm: VM, migrationId: 'm1' } });
+  }
+  assert.deepEqual(log.lines, [
+    'migrated a -> b | ada',
+    'migration a -> b failed | ada | a says so',
+  ]);
+  const moves = clusterMoves(log.machine.events.list(), [], 4000);
+  assert.deepEqual(
+    moves.map(({ state, ageMs }) => [state, ageMs]),
+    [['failed', 3000]],
+  );
+});
+
+test("an abort's event names who cancelled, and quotes no password", () => {
+  const log = new RetriedLog().start('a');
+  const causes = new Causes();
+  const notes = new EventNotes(causes, () => 2000);
+  const abort = { type: 'abort', reason: 'cannot open https://ada:S3CRET@server/disk' } as const;
+  causes.attributeCancel('m1', 'too late');
+  log.must(notes.addTo({ ...abort, ...log.prepare('m1') }));
+  causes.attributeCancel('m2', 'bob');
+  log.must(notes.addTo({ ...abort, ...log.prepare('m2'), event: { result: 'cancelled' } }));
+  assert.deepEqual(log.lines, [
+    'migration a -> b failed | ada | cannot open https://(hidden)@server/disk',
+    'migration a -> b cancelled | ada | cancelled by bob',
+  ]);
 });
 
 test("a failover ends the dead host's migration, and that host's late report adds nothing", () => {
