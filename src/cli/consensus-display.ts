@@ -1,6 +1,8 @@
 /** Formats the cluster's consensus state for `dwcp status` and `dwcp group consensus`. */
+
 import type { GroupConsensus, HostRepute } from '../ports/group/group.ts';
 import type { GroupView } from '../ports/group/ownership.ts';
+import { printable } from '../util/printable.ts';
 
 export function describeConsensus(consensus: GroupConsensus): readonly string[] {
   const { engine, sinceMs, why, motions: proposals, reputes } = consensus;
@@ -16,9 +18,8 @@ export function describeConsensus(consensus: GroupConsensus): readonly string[] 
     }),
     ...reputes.map(describeReputation),
   ];
-  // Some of this text comes from other hosts, so control characters are replaced to prevent
-  // terminal escape injection.
-  return lines.map((line) => line.replace(/\p{Cc}/gu, '?'));
+  // Some of this text comes from other hosts.
+  return lines.map((line) => printable(line));
 }
 
 export function describeCluster({

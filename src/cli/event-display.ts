@@ -1,13 +1,16 @@
 /** The cluster's events as rows of a table. */
+
 import type { ClusterEvent } from '../ports/events.ts';
 import { eventColumns } from '../protocols/events/wording.ts';
-import { printable } from './output.ts';
+import { printable } from '../util/printable.ts';
 
 export const EVENT_HEADER: readonly string[] = ['TIME', 'VM OR HOST', 'EVENT', 'BY', 'WHY'];
 
 export function eventRow(event: ClusterEvent): readonly string[] {
   const { subject, what, by, why } = eventColumns(event);
-  return [localTime(event.atMs), subject || '-', what, by || '-', why].map(printable);
+  return [localTime(event.atMs), subject || '-', what, by || '-', why].map((text) =>
+    printable(text, ' '),
+  );
 }
 
 function localTime(atMs: number): string {

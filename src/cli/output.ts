@@ -87,8 +87,3 @@ export function formatTable(
       .trimEnd();
   return [header, ...rows].map(line).join('\n');
 }
-
-/** Text from a VM or another host must neither break a line nor command the terminal. */
-export function printable(text: string): string {
-  return text.replace(/\p{Cc}/gu, ' ');
-}

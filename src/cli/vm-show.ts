@@ -1,11 +1,13 @@
 /** `dwcp vm show`: one VM on one page. */
+
 import type { VmDetails } from '../agent/vm-details.ts';
 import { eventColumns } from '../protocols/events/wording.ts';
+import { printable } from '../util/printable.ts';
 import { shellQuote } from '../util/shell.ts';
 import { formatBytes } from '../util/units.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { EVENT_HEADER, eventRow } from './event-display.ts';
-import { formatTable, printable, printResult } from './output.ts';
+import { formatTable, printResult } from './output.ts';
 import { describeRules } from './vm-rules.ts';
 
 const LABEL_WIDTH = 11;
@@ -18,12 +20,12 @@ export async function showVm(vm: string, options: ConnectionOptions): Promise<vo
 
 export function describeVm(vm: VmDetails): string {
   const facts = factsOf(vm).flatMap(([label, values]) =>
-    values.map((value, at) => (at === 0 ? label : '').padEnd(LABEL_WIDTH) + printable(value)),
+    values.map((value, at) => (at === 0 ? label : '').padEnd(LABEL_WIDTH) + printable(value, ' ')),
   );
   const sections = [
     facts,
     vm.events.length > 0 ? [formatTable(EVENT_HEADER, vm.events.map(eventRow))] : [],
-    definitionLines(vm).map(printable),
+    definitionLines(vm).map((line) => printable(line, ' ')),
     vm.isCurrent ? [] : ['this host has no quorum, so this may be out of date'],
   ];
   return sections.flatMap((lines) => (lines.length > 0 ? lines.join('\n') : [])).join('\n\n');

@@ -12,6 +12,7 @@ import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/reco
 import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
 import { EVERY_HOST, REPORTED_FENCE_DEVICES_MAX } from '../../protocols/vms/fence-coverage.ts';
 import { isGuestName, isNodeId } from '../../util/input/name.ts';
+import { printable } from '../../util/printable.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import { isSafeCounter } from '../membership/wire.ts';
 
@@ -103,7 +104,7 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
     ...(Object.keys(settingOverrides).length > 0 && { settingOverrides }),
     ...(fenceableHosts.length > 0 && { fenceableHosts }),
     ...(watchdog && { watchdog }),
-    ...(wire.guardProblem && { guardProblem: clean(wire.guardProblem) }),
+    ...(wire.guardProblem && { guardProblem: printable(wire.guardProblem) }),
     ...(shutdown && { shutdown }),
     ...(spaceShortage && { spaceShortage }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
@@ -111,11 +112,8 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
   };
 }
 
-/** Replaces control characters, because another host's text is printed to terminals. */
-function clean(text: string): string {
-  return text.replace(/\p{Cc}/gu, '?');
-}
-
 function cleanAll(texts: Readonly<Record<string, string>>): Record<string, string> {
-  return Object.fromEntries(Object.entries(texts).map(([key, text]) => [clean(key), clean(text)]));
+  return Object.fromEntries(
+    Object.entries(texts).map(([key, text]) => [printable(key), printable(text)]),
+  );
 }

@@ -7,6 +7,7 @@ import { z } from 'zod';
 import { DwcpError } from '../../util/errors.ts';
 import { type Address, formatAddress } from '../../util/input/address.ts';
 import { type Parsed, readJson } from '../../util/input/json.ts';
+import { printable } from '../../util/printable.ts';
 import { nodeIdOf } from '../node-id.ts';
 import type { TokenRedemption } from './grants.ts';
 import { authorityPinOf } from './token.ts';
@@ -82,13 +83,9 @@ export async function sendCaRequest(
     const answer = caAnswerSchema.parse(await readJsonLine(socket, ANSWER_BYTES_MAX));
     if (answer.refusal === undefined) return { ...answer, authorityPem, localAddress };
     const { message, hint } = answer.refusal;
-    throw new DwcpError(
-      'ERR_DWCP_IDENTITY',
-      maskControlCharacters(`${callee.host} refused: ${message}`),
-      {
-        hint: maskControlCharacters(hint),
-      },
-    );
+    throw new DwcpError('ERR_DWCP_IDENTITY', printable(`${callee.host} refused: ${message}`), {
+      hint: printable(hint),
+    });
   } catch (cause) {
     if (cause instanceof DwcpError) throw cause;
     const what = `no answer from ${calleeLabel}: ${(cause as Error).message}`;
@@ -140,8 +137,4 @@ export function readJsonLine(socket: TLSSocket, bytesMax: number): Promise<unkno
     socket.on('data', onData).on('error', reject);
     socket.on('close', () => reject(new Error('the connection was closed')));
   });
-}
-
-function maskControlCharacters(text: string): string {
-  return text.replace(/\p{Cc}/gu, '?');
 }

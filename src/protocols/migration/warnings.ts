@@ -5,6 +5,7 @@
  */
 
 import type { MigrationWarnings } from '../../ports/warnings.ts';
+import { printable } from '../../util/printable.ts';
 
 export const WARNINGS_MAX = 16;
 export const WARNING_LENGTH_MAX = 400;
@@ -56,6 +57,6 @@ function sanitizeAndLimitTexts(texts: unknown): readonly string[] {
 }
 
 function sanitizeLine(text: unknown): string {
-  const line = String(text).replace(/[\p{Cc}\p{Cf}]/gu, ' ');
+  const line = printable(String(text), ' ');
   return line.length > WARNING_LENGTH_MAX ? `${line.slice(0, WARNING_LENGTH_MAX - 3)}...` : line;
 }

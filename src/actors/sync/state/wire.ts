@@ -8,6 +8,7 @@ import type { StateMessage } from '../../../protocols/sync/state/types.ts';
 import { chunkListSchema } from '../../../transports/state/chunk-file.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
 import { isNodeId } from '../../../util/input/name.ts';
+import { printable } from '../../../util/printable.ts';
 import { tryDecode } from '../../../util/protobuf.ts';
 import { isSafeCounter } from '../../membership/wire.ts';
 
@@ -50,7 +51,7 @@ function reportFromWire(report: dwcp.StateReport): StateMessage {
 }
 
 function errorFromWire({ code, message }: dwcp.StateFailure): DwcpError {
-  const reason = message.slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
+  const reason = printable(message.slice(0, REASON_LENGTH_MAX));
   return new DwcpError(
     ACCEPTED_PEER_ERROR_CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE',
     reason,

@@ -4,6 +4,7 @@ import { z } from 'zod';
 import type { ReportedDomain } from '../../../ports/domains.ts';
 import type { DomainExemption } from '../../../protocols/vms/domains/knowledge.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
+import { printable } from '../../../util/printable.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../../consensus/shelf.ts';
 import { amount, name } from '../../schemas.ts';
 
@@ -13,9 +14,7 @@ const TEXT_CHARS_MAX = 600;
 const EXEMPTIONS_MAX = 4_096;
 
 /** Another host's text is printed to terminals. */
-const printable = z
-  .string()
-  .overwrite((text) => text.slice(0, TEXT_CHARS_MAX).replace(/\p{Cc}/gu, '?'));
+const shortText = z.string().overwrite((text) => printable(text.slice(0, TEXT_CHARS_MAX)));
 
 /** One for each host that has unmanaged domains. */
 const REPORT_KIND: DocumentKind<readonly ReportedDomain[]> = {
@@ -23,12 +22,12 @@ const REPORT_KIND: DocumentKind<readonly ReportedDomain[]> = {
   purpose: 'upkeep',
   schema: z.array(
     z.object({
-      name: printable,
+      name: shortText,
       uuid: z.guid(),
       state: z.enum(['running', 'paused', 'off']),
       isTransient: z.literal(true).optional(),
       isLeftover: z.literal(true).optional(),
-      failure: printable.optional(),
+      failure: shortText.optional(),
     }),
   ),
 };

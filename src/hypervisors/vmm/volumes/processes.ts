@@ -1,4 +1,5 @@
 /** The real implementation of `ProcessInspector`. */
+
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import type {
@@ -7,6 +8,7 @@ import type {
   ProcessInspector,
   ResolvedPath,
 } from '../../../ports/writers.ts';
+import { printable } from '../../../util/printable.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { parseStat } from '../../process/stat.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
@@ -46,7 +48,7 @@ export function realProcessInspector(): ProcessInspector {
       {
         pid,
         startTicks: stat.startTicks,
-        program: stat.name.replace(/\p{Cc}/gu, '?'),
+        program: printable(stat.name),
         qemuArgs: isQemu ? commandLine.split('\0').slice(1, -1) : null,
         isContained,
         files: found.files && files,
