@@ -43,8 +43,8 @@ test('the rounds that only shorten the downtime come after the comparison', () =
   // At 1 GB/s, the rest takes 100 ms after the first two rounds, and then nothing.
   const { world, steps } = worldWith({
     roundReport: (round) => ({
-      sentPages: 250_000,
-      elapsedUs: 1_000_000,
+      sentPages: round === 1 ? 250_000 : 25_000,
+      elapsedUs: round === 1 ? 1_000_000 : 100_000,
       remainingBytes: round <= 2 ? 100e6 : 0,
       stopped: false,
     }),
