@@ -7,6 +7,7 @@ import type { Fault, FaultPlan } from './world/fault-plan.ts';
 import { calmDisk, calmNetwork, faultCount } from './world/fault-plan.ts';
 import type { Scenario } from './world/scenario.ts';
 import { type RunConfiguration, type SimulationResult, simulate } from './world/simulate.ts';
+import type { Witness } from './world/world.ts';
 
 /** Shrinking stops at either limit, and returns the smallest failing run so far. */
 export interface ShrinkOptions {
@@ -23,6 +24,8 @@ export interface ShrinkResult {
   readonly runs: number;
   readonly faultsBefore: number;
   readonly faultsAfter: number;
+  /** A limit ended the search, so a smaller run may fail too. */
+  readonly isCutShort: boolean;
 }
 
 /** Returns null if the original run does not fail. */
@@ -38,8 +41,10 @@ export function shrink<I, O>(
   const deadlineMs = performance.now() + options.maxMs;
   let best = { configuration, result: first };
   let runs = 1;
+  let isCutShort = false;
   const fails = (candidate: RunConfiguration): boolean => {
-    if (runs >= options.maxRuns || performance.now() > deadlineMs) return false;
+    isCutShort ||= runs >= options.maxRuns || performance.now() > deadlineMs;
+    if (isCutShort) return false;
     runs += 1;
     const result = simulate(scenario, { ...candidate, seed });
     if (result.violation?.checker !== checker) return false;
@@ -61,8 +66,40 @@ export function shrink<I, O>(
     () => best.configuration.plan.faults,
     (faults) => failsWith({ faults }),
   );
+  if (best.configuration.plan.faults.some(({ aimed }) => aimed)) {
+    const named = withHostsThatWereHit(scenario, seed, best.configuration);
+    const result = simulate(scenario, { ...named, seed });
+    if (result.violation?.checker === checker) best = { configuration: named, result };
+  }
   const faultsAfter = faultCount(best.configuration.plan);
-  return { ...best, runs, faultsBefore: faultCount(configuration.plan), faultsAfter };
+  return { ...best, runs, faultsBefore: faultCount(configuration.plan), faultsAfter, isCutShort };
+}
+
+/** An aimed fault ignores the host that it names, which would mislead the plan's reader. */
+function withHostsThatWereHit<I, O>(
+  scenario: Scenario<I, O>,
+  seed: number,
+  configuration: RunConfiguration,
+): RunConfiguration {
+  const hits: Fault[] = [];
+  const ignore = (): void => {};
+  const witness: Witness = {
+    faulted: (fault) => void hits.push(fault),
+    scheduled: ignore,
+    begins: ignore,
+    lost: ignore,
+    handled: ignore,
+    ended: ignore,
+  };
+  simulate(scenario, { ...configuration, seed, witness });
+  const faults = configuration.plan.faults.map((fault) => {
+    if (!fault.aimed) return fault;
+    const isSame = ({ kind, atUs, aimed }: Fault) =>
+      aimed && kind === fault.kind && atUs === fault.atUs;
+    const { aimed: _, ...hit } = hits.find(isSame) ?? fault;
+    return hit;
+  });
+  return { ...configuration, plan: { ...configuration.plan, faults } };
 }
 
 type Attempt<T> = (candidate: T) => boolean;

@@ -7,6 +7,7 @@ import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { StoppedVmHost } from '../../src/ports/stopped-vm.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
 import type { VmHostServices } from '../../src/ports/vms.ts';
+import type { RaftLimits } from '../../src/protocols/raft/limits.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import type { GuestWorld } from '../hypervisor/host-guests.ts';
 import type { LibvirtMachine } from '../hypervisor/libvirt/host.ts';
@@ -69,6 +70,9 @@ export interface AgentOptions {
   readonly failsRecord: (host: SimHost) => boolean;
   readonly onRecord: (host: SimHost, step: RecordStep) => void;
   readonly labels: (host: SimHost) => Readonly<Record<string, string>>;
+  readonly placement?: (host: SimHost) => StartNodeOptions['placement'];
+  /** Default: the product's, under which a run seldom gets as far as a snapshot. */
+  readonly raftLimits?: Partial<RaftLimits>;
   /**
    * Replaces the default supervisor. Called when an agent halts or cannot start; must end the agent
    * and decide when it restarts.

@@ -13,6 +13,7 @@ import { simHostSigner } from '../fleet/host-signer.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
+import { freeBytesOf } from '../hypervisor/host-memory.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { startLibvirtDriver } from '../hypervisor/libvirt/driver.ts';
 import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
@@ -43,15 +44,6 @@ const RTT_LIFETIME_US: readonly [number, number] = [1_000_000, 8_000_000];
 /** Grace periods for a broken link: zero, shorter than most faults, and longer than any fault. */
 const GRACES_MS = [0, 2_000, 8_000, 60_000, 60_000];
 
-/** The memory that a host offers to guests. */
-const GUEST_MEMORY_BYTES = 2 ** 30;
-const FIGURES = {
-  processors: 1,
-  load: 0,
-  memoryBytes: GUEST_MEMORY_BYTES,
-  roomBytes: GUEST_MEMORY_BYTES,
-  versions: {},
-};
 const CONTROL_PORT = 7_000;
 const BULK_PORT = 7_001;
 /** The restart delay imitates a service manager. */
@@ -71,6 +63,7 @@ export class SimAgents {
   });
   /** Hosts whose agent has had a disk error since it started. */
   readonly hostsWithDiskErrors: Set<SimHost> = new Set();
+  readonly declaredBytesByVm: Map<string, number> = new Map();
   readonly powerLosses: Map<SimHost, number> = new Map();
   /** Hosts that a test removes from the cluster. */
   readonly dismissed: Set<string> = new Set();
@@ -102,6 +95,7 @@ export class SimAgents {
     this.#guestWorld = {
       log: this.log,
       nextInstance: 1,
+      declaredBytesByVm: this.declaredBytesByVm,
       allowsQemuFault: this.#options.allowsQemuFault,
       fillsEarly: this.#options.fillsEarly,
       beforeScan: this.#options.beforeScan,
@@ -205,6 +199,8 @@ export class SimAgents {
         fencing: this.#options.hasFencing?.(host) === false ? {} : (this.#options.fencing ?? {}),
         shutdown: this.#options.shutdown ?? {},
         labels: this.#options.labels(host),
+        placement: this.#options.placement?.(host) ?? {},
+        raftLimits: this.#options.raftLimits,
         meshHostsMax: this.#options.meshHostsMax,
         group: {
           electionMs: ELECTION_MS,
@@ -230,7 +226,13 @@ export class SimAgents {
           this.#exit(host, error);
         },
         hostSigner: simHostSigner(host.name),
-        figures: () => FIGURES,
+        figures: () => ({
+          processors: 1,
+          load: 0,
+          memoryBytes: guests.memoryBytes,
+          roomBytes: freeBytesOf(guests),
+          versions: {},
+        }),
         control: simControl(tcp, host),
         bulk,
         hypervisors,
@@ -243,7 +245,7 @@ export class SimAgents {
         ownAddressIn: (subnet) => this.#options.ownAddressIn?.(host, subnet) ?? null,
         cpuUsedUs: () => 0,
         capacity: () => ({
-          freeMemoryBytes: GUEST_MEMORY_BYTES,
+          freeMemoryBytes: freeBytesOf(guests),
           machine: driver ? { hypervisor: ['libvirt'] } : {},
         }),
       },

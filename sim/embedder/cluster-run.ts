@@ -8,6 +8,7 @@ import { RestartNeededError } from '../../src/actors/consensus/cluster-errors.ts
 import type { PeerProtocol } from '../../src/actors/protocols.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
+import type { RaftLimits } from '../../src/protocols/raft/limits.ts';
 import { DEFAULT_SETTINGS } from '../../src/protocols/settings/table.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { SimAgents } from '../agents/agents.ts';
@@ -21,13 +22,14 @@ import { SimEventLoop } from '../event-loop/event-loop.ts';
 import { randomFraction } from '../event-loop/substitutes.ts';
 import { after } from '../event-loop/timers.ts';
 import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
+import { freeBytesOf } from '../hypervisor/host-memory.ts';
 import type { Timing } from '../world/scenario.ts';
 import type { SimHost, World } from '../world/world.ts';
 import { Coverage } from './coverage.ts';
 import { ClusterGuests } from './guests.ts';
 import { Machines } from './machines.ts';
 import { Observer } from './observer.ts';
-import type { ClusterScenario } from './options.ts';
+import { type ClusterScenario, type HostOptions, hostOptionsOf } from './options.ts';
 import { isCausedByStop, rejectLazyResult } from './outcomes.ts';
 import { Requests } from './requests.ts';
 import { Settling } from './settling.ts';
@@ -48,6 +50,14 @@ const NO_CERTIFICATES: HostIdentity = {
 /** Any command turns fencing on, and the simulated port runs none. */
 const POWER_SWITCH = { command: ['off', '@HOST@'], hosts: {} };
 const NO_LINK_SAMPLES = { read: () => [], add: () => {} };
+
+/** With the real limits, no run is long enough for a host to catch up by snapshot. */
+const SNAPSHOT_LIMITS: readonly Partial<RaftLimits>[] = [
+  { snapshotEveryEntries: 16, keptTailEntries: 0 },
+  { snapshotEveryEntries: 32, keptTailEntries: 4 },
+  { snapshotEveryEntries: 64, keptTailEntries: 16 },
+  {},
+];
 
 interface Started {
   readonly node: RunningNode;
@@ -80,7 +90,12 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
   constructor(world: World, options: RunOptions<Fakes>, timing: Timing) {
     this.#options = options;
     const writePauses = new WritePauses(world);
+    const hostOptions = world.hosts.map(({ name }) => hostOptionsOf(options, name));
+    const optionsOf = ({ index }: SimHost): HostOptions => hostOptions[index] as HostOptions;
     const agents = new SimAgents(world, {
+      labels: (host) => optionsOf(host).labels,
+      placement: (host) => optionsOf(host).placement,
+      raftLimits: SNAPSHOT_LIMITS[world.random('snapshots').below(SNAPSHOT_LIMITS.length)] ?? {},
       resumeGraceMs: DEFAULT_SETTINGS['migrations.resumeGraceMs'],
       protocols: (host) => this.#assemble(host),
       vms: (host) => this.#guests.vmPorts(host, (target) => this.machines.powerCycle(target)),
@@ -96,6 +111,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       onExit: (host, error) => this.#exited(host, error),
     });
     this.agents = agents;
+    for (const host of world.hosts) agents.guests(host).memoryBytes = optionsOf(host).memoryBytes;
     this.oneRunner = new OneRunner(agents.log);
     this.guestWrites = new GuestWrites(agents.log);
     this.imageRecords = new TrueImageRecords(world, agents.log);
@@ -133,8 +149,13 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     });
     options.onRun?.(this);
     // Last, because it changes global state that only its disposal restores.
-    this.loop = new SimEventLoop(agents.tcp, (error, { name }) =>
-      this.#endsWithProcess(error, name),
+    this.loop = new SimEventLoop(
+      agents.tcp,
+      (host) => ({
+        totalBytes: agents.guests(host).memoryBytes,
+        freeBytes: freeBytesOf(agents.guests(host)),
+      }),
+      (error, { name }) => this.#endsWithProcess(error, name),
     );
   }
 

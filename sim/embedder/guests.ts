@@ -1,9 +1,10 @@
-/** Starts the VMs of `simulateCluster`. Each is a small memory guest, whatever size was asked for. */
+/** Starts the VMs of `simulateCluster`. Each is a small memory guest that stands for its declared size. */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { DomainHandle } from '../../src/ports/domains.ts';
 import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
 import type { VmHostServices } from '../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { bootGuest } from '../agents/boot-guest.ts';
@@ -11,6 +12,7 @@ import { NO_VM_PORTS } from '../agents/no-vm-ports.ts';
 import type { SimHost } from '../world/world.ts';
 
 const PAGE_COUNT = 16;
+const REAL_BYTES = PAGE_COUNT * PAGE_BYTES;
 const FENCING_US = 500_000;
 const UNRECORDED = 'its agent ended before it had recorded it';
 
@@ -28,7 +30,8 @@ export class ClusterGuests {
     this.#trackGuestRecords(node);
     if (host.incarnation > 1) return;
     for (const name of this.#initial[host.name] ?? []) {
-      node.adoption.adopt({ name, open: (done) => this.#boot(host, name, done) }, () => {});
+      const open = (done: Completion<Guest>): void => this.#boot(host, name, REAL_BYTES, done);
+      node.adoption.adopt({ name, open }, () => {});
     }
   }
 
@@ -76,7 +79,9 @@ export class ClusterGuests {
       if ('domain' in handle || handle.kind !== 'memory') throw unsupported(name);
       handle.check?.();
     };
-    const open = (): Promise<Guest> => toPromise((done) => this.#boot(host, name, done));
+    const { memoryBytes = REAL_BYTES } = 'domain' in handle ? {} : handle;
+    const open = (): Promise<Guest> =>
+      toPromise((done) => this.#boot(host, name, memoryBytes, done));
     return { kind: 'memory', name, check, open };
   }
 
@@ -97,16 +102,19 @@ export class ClusterGuests {
         };
       },
       check: (vm, { kind }) => (kind === 'memory' ? null : unsupported(vm)),
-      open: (vm, { kind }, done) =>
-        kind === 'memory' ? this.#boot(host, vm, done) : done(failed(unsupported(vm))),
+      open: (vm, spec, done) =>
+        spec.kind === 'memory'
+          ? this.#boot(host, vm, spec.memoryBytes, done)
+          : done(failed(unsupported(vm))),
     };
   }
 
-  #boot(host: SimHost, vm: string, done: Completion<Guest>): void {
-    const { log } = this.#agents;
+  #boot(host: SimHost, vm: string, declaredBytes: number, done: Completion<Guest>): void {
+    const { log, declaredBytesByVm } = this.#agents;
     const guests = this.#agents.guests(host);
     guests.afterStart(() => {
       const epoch = this.#agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
+      declaredBytesByVm.set(vm, declaredBytes);
       log.restarts(vm);
       // A restarted agent kills any guest that has no record yet.
       log.vm(vm).lostBecause = UNRECORDED;

@@ -2,6 +2,7 @@
 
 import type * as fs from 'node:fs/promises';
 import { z } from 'zod';
+import { HOST_LIMIT_OPTIONS } from '../../src/actors/options/accept.ts';
 import { FENCING_OPTIONS } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
@@ -15,6 +16,7 @@ import {
   keyword,
 } from '../../src/util/input/schemas.ts';
 import { validateInput } from '../../src/util/input/validate.ts';
+import { DEFAULT_MEMORY_BYTES } from '../event-loop/machine.ts';
 import { checkFaults } from '../replay.ts';
 import type { FaultPlan } from '../world/fault-plan.ts';
 import type { Timing } from '../world/scenario.ts';
@@ -23,6 +25,15 @@ import type { Timing } from '../world/scenario.ts';
 export interface ClusterScenario<Fakes = void> {
   /** How many hosts, `host-0` and on. All are voters. */
   readonly hosts: number;
+  /**
+   * A host's memory for VMs, by default 64 GiB, and its `labels` and `placement` as for `startNode`.
+   * It is called once for each host of a run.
+   */
+  readonly hostOptions?:
+    | ((
+        host: string,
+      ) => Pick<StartNodeOptions, 'labels' | 'placement'> & { readonly memoryBytes?: number })
+    | undefined;
   /** By host, the names of the VMs that run there before any agent starts. */
   readonly guests?: Readonly<Record<string, readonly string[]>> | undefined;
   /**
@@ -143,6 +154,7 @@ const MICROSECONDS = z.custom((us) => typeof us === 'number', 'a number of micro
 const SCENARIO = z.object({
   hosts: integerInRange({ min: 1, max: 64 }),
   agent: callable,
+  hostOptions: callable.optional(),
   setUp: callable.optional(),
   operator: callable.optional(),
   invariant: callable.optional(),
@@ -155,6 +167,16 @@ const SCENARIO = z.object({
     .nullish(),
   guests: z.record(z.string(), z.array(guestName)).nullish(),
 });
+
+const HOST_OPTIONS = z.strictObject({
+  memoryBytes: integerInRange({ min: 2 ** 20, max: Number.MAX_SAFE_INTEGER }).default(
+    DEFAULT_MEMORY_BYTES,
+  ),
+  labels: z.record(z.string(), z.string()).default({}),
+  placement: z.strictObject(HOST_LIMIT_OPTIONS).partial().default({}),
+});
+
+export type HostOptions = Required<ReturnType<NonNullable<ClusterScenario['hostOptions']>>>;
 
 const OPTION_NAME = z.enum([
   ...SCENARIO.keyof().options,
@@ -198,6 +220,14 @@ export function checkOptionNames(options: object): void {
 export function checkScenario<Fakes>(scenario: ClusterScenario<Fakes>): void {
   const { hosts, guests } = validateInput(SCENARIO, 'the scenario', scenario);
   checkGuests(guests ?? {}, hosts);
+}
+
+export function hostOptionsOf(
+  { hostOptions }: Pick<ClusterScenario, 'hostOptions'>,
+  host: string,
+): HostOptions {
+  const given = hostOptions?.(host) ?? {};
+  return validateInput(HOST_OPTIONS, `the hostOptions of ${host}`, given) as HostOptions;
 }
 
 export function hostName(hosts: number): z.ZodType<string> {

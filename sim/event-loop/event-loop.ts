@@ -20,7 +20,7 @@ import {
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost, World } from '../world/world.ts';
 import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
-import { machineSubstitutes } from './machine.ts';
+import { type MemoryOfHost, machineSubstitutes } from './machine.ts';
 import { OutsidePromises } from './outside-promises.ts';
 import { hostProcess, observerProcess, type SimProcess } from './process.ts';
 import { SeededBytes } from './random-bytes.ts';
@@ -58,7 +58,11 @@ export class SimEventLoop implements Disposable {
   readonly #undo: readonly (() => void)[];
 
   /** An error that nothing caught fails the run, unless `isExpected` returns true for it. */
-  constructor(tcp: SimTcp, isExpected: (error: unknown, process: SimProcess) => boolean) {
+  constructor(
+    tcp: SimTcp,
+    memoryOf: MemoryOfHost,
+    isExpected: (error: unknown, process: SimProcess) => boolean,
+  ) {
     const { world } = tcp;
     this.#world = world;
     this.#isExpected = isExpected;
@@ -72,7 +76,7 @@ export class SimEventLoop implements Disposable {
     const network = simulateNodeNetwork({ tcp, timers: this.timers, current, call });
     const substitutes: Substitutes = {
       ...network.substitutes,
-      ...machineSubstitutes(current),
+      ...machineSubstitutes(current, memoryOf),
       ...collectorSubstitutes(),
       ...zlibSubstitutes(this.timers),
       ...clockSubstitutes(current),

@@ -2,13 +2,21 @@
 import type { NetworkInterfaceInfo } from 'node:os';
 import { LOOPBACK_ADDRESS, TEST_ADDRESS } from '../sockets/addresses.ts';
 import type { Substitutes } from '../tripwires/check.ts';
+import type { SimHost } from '../world/world.ts';
 import type { SimProcess } from './process.ts';
 
 const CPU_COUNT = 8;
-const MEMORY_BYTES = 64 * 2 ** 30;
+export const DEFAULT_MEMORY_BYTES: number = 64 * 2 ** 30;
 const PROCESS_BYTES = 64 * 2 ** 20;
+const TEST_MEMORY = { totalBytes: DEFAULT_MEMORY_BYTES, freeBytes: DEFAULT_MEMORY_BYTES };
 
-export function machineSubstitutes(current: () => SimProcess): Substitutes {
+export type MemoryOfHost = (host: SimHost) => typeof TEST_MEMORY;
+
+export function machineSubstitutes(current: () => SimProcess, memoryOf: MemoryOfHost): Substitutes {
+  const memory = () => {
+    const { host } = current();
+    return host ? memoryOf(host) : TEST_MEMORY;
+  };
   const name = (): string => current().host?.name ?? TEST_ADDRESS;
   const cpu = () => ({
     model: 'simulated',
@@ -25,11 +33,11 @@ export function machineSubstitutes(current: () => SimProcess): Substitutes {
     'node:os.availableParallelism': () => CPU_COUNT,
     'node:os.loadavg': () => [0, 0, 0],
     'node:os.uptime': () => current().clock.nowUs() / 1_000_000,
-    'node:os.totalmem': () => MEMORY_BYTES,
-    'node:os.freemem': () => MEMORY_BYTES,
+    'node:os.totalmem': () => memory().totalBytes,
+    'node:os.freemem': () => memory().freeBytes,
     'node:os.release': () => '6.12.0',
     'node:os.version': () => '#1 SMP',
-    'process.availableMemory': () => MEMORY_BYTES,
+    'process.availableMemory': () => memory().freeBytes,
     'process.constrainedMemory': () => 0,
     'process.cpuUsage': () => ({ user: 0, system: 0 }),
     'process.memoryUsage.rss': () => PROCESS_BYTES,

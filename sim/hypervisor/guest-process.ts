@@ -20,6 +20,8 @@ export interface GuestProcessOptions {
   readonly log: GuestLog;
   readonly instance: number;
   readonly pageCount: number;
+  /** The size that the VM reports and occupies. Without one, it takes none of its host's memory. */
+  readonly declaredBytes?: number | undefined;
   /** The top image of each drive, which the host must have. Default: no drives. */
   readonly diskFiles?: readonly string[];
   /** The shared file that holds the memory. Default: private memory. */
@@ -48,6 +50,7 @@ export class GuestProcess implements GuestInstance {
   readonly instance: number;
   readonly epoch: number;
   readonly pid: number;
+  readonly declaredBytes: number | undefined;
   readonly memory: SimMemory;
   /** The same object as `memory`, where the memory is a shared file. */
   readonly ram: SimRamFile | null;
@@ -87,6 +90,7 @@ export class GuestProcess implements GuestInstance {
     this.pid = 1_000 + options.instance;
     this.epoch = options.epoch;
     this.operationUs = options.operationUs;
+    this.declaredBytes = options.declaredBytes;
     this.ram = options.ram ?? null;
     this.memory = this.ram ?? new SimMemory(options.pageCount);
     this.block = new BlockLayer(this, options.host, options.diskFiles ?? []);

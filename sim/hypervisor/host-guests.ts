@@ -30,6 +30,8 @@ const START_US: readonly [number, number] = [2_000, 60_000];
 export interface GuestWorld {
   readonly log: GuestLog;
   nextInstance: number;
+  /** Each new process of a VM gets its entry as `declaredBytes`. */
+  readonly declaredBytesByVm?: ReadonlyMap<string, number>;
   /** The time between operations is set per VM, so that the VM's copies agree. */
   readonly operationUs: (vm: string) => number;
   /** The hashes of the pages that an incoming guest claims to hold. A test may claim more. */
@@ -55,6 +57,8 @@ export type GuestSpec = Pick<
 export class HostGuests {
   /** Whether the host has the bridge that all VMs use. */
   hasBridge = true;
+  /** The memory that the host offers to VMs. */
+  memoryBytes: number = 2 ** 30;
   /** By VM: for how many looks of 5 s its starting process makes progress, and then makes none. */
   readonly slowStarts: Map<string, { reports: number; silences?: number }> = new Map();
   readonly host: SimHost;
@@ -82,7 +86,8 @@ export class HostGuests {
     const instance = world.nextInstance;
     world.nextInstance += 1;
     const operationUs = world.operationUs(options.vm);
-    const all = { ...options, host, log: world.log, instance, operationUs };
+    const declaredBytes = world.declaredBytesByVm?.get(options.vm);
+    const all = { ...options, host, log: world.log, instance, operationUs, declaredBytes };
     const process =
       options.kind === 'memory' ? new GuestProcess(all) : new SimQemu(all, this.sockets);
     this.processes.set(process.reference.socketPath, process);

@@ -8,14 +8,16 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../src/ports/hypervisor.ts';
-import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { GuestProcess } from './guest-process.ts';
 import type { HostGuests } from './host-guests.ts';
+import { noRoomError } from './host-memory.ts';
 import { SimMemoryProcess } from './memory-process.ts';
 
 export function memoryGuestIn(guests: HostGuests, process: GuestProcess): MemoryGuest {
-  return new MemoryGuest(new SimMemoryProcess(guests, process));
+  const { declaredBytes } = process;
+  return Object.assign(new MemoryGuest(new SimMemoryProcess(guests, process)), { declaredBytes });
 }
 
 export class MemoryHypervisorModel implements Hypervisor {
@@ -41,14 +43,19 @@ export class MemoryHypervisorModel implements Hypervisor {
     const { description, epoch } = options;
     const { name: vm, memoryBytes } = description;
     this.#guests.afterStart(() => {
+      const refusal = noRoomError(this.#guests, vm);
+      if (refusal !== null) return done(failed(refusal));
       const pageCount = memoryBytes / PAGE_BYTES;
       const process = this.#guests.start({ kind: 'memory', vm, pageCount, epoch });
       memoryGuestIn(this.#guests, process).openIncoming(options, done);
     });
   }
 
-  checkIncoming(_description: GuestDescription, done: Completion<null>): void {
-    this.#guests.answer(done, () => succeeded(null));
+  checkIncoming({ name }: GuestDescription, done: Completion<null>): void {
+    this.#guests.answer(done, () => {
+      const refusal = noRoomError(this.#guests, name);
+      return refusal === null ? succeeded(null) : failed(refusal);
+    });
   }
 
   markManaged(reference: GuestReference): void {

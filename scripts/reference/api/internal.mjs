@@ -6,6 +6,7 @@ export const INTERNAL = [
     names: [
       'GuestHandle.check',
       'GuestHandle.open',
+      'GuestHandle.memoryBytes',
       'GuestHandle.describeQemu',
       'GuestHandle.adoptsProcess',
       'GuestHandle.declareAgain',

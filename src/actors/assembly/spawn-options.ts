@@ -7,6 +7,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport } from '../../ports/transport.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
+import type { RaftLimits } from '../../protocols/raft/limits.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { RdmaPlan } from '../link/rdma.ts';
@@ -31,6 +32,8 @@ export interface SpawnNodeOptions
   readonly protocols?: readonly PeerProtocol[];
   /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
   readonly meshHostsMax?: number | undefined;
+  /** Used by simulations. */
+  readonly raftLimits?: Partial<RaftLimits> | undefined;
 }
 
 /**

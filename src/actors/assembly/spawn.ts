@@ -345,6 +345,7 @@ function spawnConsensusGroup(
     host: id,
     dataDir,
     report,
+    raftLimits: options.raftLimits,
     trust: groupOptions?.trust ?? 'all',
     quarantineAt: groupOptions?.quarantineAt ?? 0,
     send: (peer, envelope) => links.send(peer, envelope),

@@ -69,7 +69,7 @@ export function statusOf(
     ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind: kind as ProcessKind }),
     pid,
     state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : runState,
-    memoryBytes: guest.description.memoryBytes,
+    memoryBytes: guest.declaredBytes ?? guest.description.memoryBytes,
     pageBytes: details ? details.hostPageBytes : guest.description.pageBytes,
     memory: vmm ? (vmm.memory?.dataPath ?? null) : 'direct',
     memoryReason: vmm?.memory?.reason ?? null,

@@ -124,6 +124,7 @@ function spawnOwnReplica(
       digest,
       random,
       timing: timingFor(electionMs),
+      limits: options.raftLimits ?? {},
       send,
       report,
       ...hooks,

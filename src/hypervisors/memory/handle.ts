@@ -35,6 +35,7 @@ export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
   return {
     kind: 'memory',
     name,
+    memoryBytes,
     check: () => validateInput(optionsSchema, 'the options', options),
     async open({ dataDir }) {
       const { launchGuestProcess } = await import('./memory-guest.ts');

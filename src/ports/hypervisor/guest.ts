@@ -18,6 +18,8 @@ import type { OutgoingMigration, OutgoingOptions } from './outgoing.ts';
 export interface Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
+  /** The size that a simulated VM stands for. Its `description` has the memory that migrates. */
+  readonly declaredBytes?: number | undefined;
   readonly parking: GuestParking;
   readonly vmm?: VmmGuest;
   readonly handover?: StorageHandover;

@@ -9,6 +9,8 @@ import type { Guest } from './guest.ts';
 export interface GuestHandle {
   readonly kind: ProcessKind;
   readonly name: string;
+  /** Only of a memory guest. */
+  readonly memoryBytes?: number;
   /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;
   readonly open: (host: GuestHostSettings) => Promise<Guest>;

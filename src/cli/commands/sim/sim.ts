@@ -168,7 +168,7 @@ function addShrinkCommand(sim: Command): void {
         process.stderr.write(`${faultCount} faults after ${runs} runs\n`);
       };
       const shrinkResult = await inOwnTask(() =>
-        shrink(scenario, replay, { maxMs, maxRuns: 10_000, onProgress }),
+        shrink(scenario, replay, { maxMs, maxRuns: Number.POSITIVE_INFINITY, onProgress }),
       );
       if (shrinkResult === null) {
         throw new DwcpError(
@@ -186,15 +186,20 @@ function addShrinkCommand(sim: Command): void {
       const shrunkReplay = await inOwnTask(() => recordReplay(scenario, run, origin));
       const out = options.out ?? `${file.replace(/\.json$/, '')}.small.json`;
       writeText(out, `${JSON.stringify(shrunkReplay)}\n`);
-      const { runs, faultsBefore, faultsAfter, result, configuration } = shrinkResult;
+      const { runs, faultsBefore, faultsAfter, isCutShort, result, configuration } = shrinkResult;
       const { violation, events } = result;
-      const counts = { runs, faultsBefore, faultsAfter, events };
+      const counts = { runs, faultsBefore, faultsAfter, isCutShort, events };
       const { plan, workload } = configuration;
       const document = { scenario: replay.scenario, seed: replay.seed, ...counts, violation };
       const faultLines = plan.faults.map((fault) => `  ${JSON.stringify(fault)}`);
       const summaryText = [
         `${faultsBefore} faults became ${faultsAfter}, in ${runs} runs: ${violation?.message}`,
         ...faultLines,
+        ...(isCutShort
+          ? [
+              `Time ran out, so fewer faults may fail too. To go on: ${shell`npx dwcp sim shrink ${out}`}`,
+            ]
+          : []),
         shell`npx dwcp sim replay ${out}`,
       ].join('\n');
       printResult(options, { ...document, plan, workload, replay: out }, summaryText);
