@@ -14,6 +14,7 @@ export type { Cipher } from './ports/encryption.ts';
 export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
 export type { GroupView } from './ports/group/ownership.ts';
 export type { GuestHandle } from './ports/hypervisor.ts';
+export type { GuardOptions, Lease } from './ports/lease.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/migration.ts';
 export type * from './ports/placement.ts';

@@ -73,6 +73,7 @@ export type {
   TransferProgress,
   WorkloadReport,
 } from './ports/hypervisor.ts';
+export type { GuardOptions, Lease } from './ports/lease.ts';
 export type { LibvirtAllowed, LibvirtFeature, LibvirtSettings } from './ports/libvirt/daemon.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/migration.ts';
@@ -137,6 +138,7 @@ export type {
   DefineOptions,
   FenceDevice,
   Fencing,
+  ListVmsOptions,
   StartOptions,
   StopOptions,
   VmPlace,

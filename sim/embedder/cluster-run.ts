@@ -85,11 +85,12 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
   readonly #started = new Map<SimHost, Started>();
   /** The hosts whose latest agent has not returned. */
   readonly #busy = new Set<SimHost>();
+  readonly #writePauses: WritePauses;
   #isSetUp = false;
 
   constructor(world: World, options: RunOptions<Fakes>, timing: Timing) {
     this.#options = options;
-    const writePauses = new WritePauses(world);
+    this.#writePauses = new WritePauses(world);
     const hostOptions = world.hosts.map(({ name }) => hostOptionsOf(options, name));
     const optionsOf = ({ index }: SimHost): HostOptions => hostOptions[index] as HostOptions;
     const agents = new SimAgents(world, {
@@ -102,7 +103,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       fencing: options.fencing && { ...options.fencing, ...POWER_SWITCH },
       onStarted: (host, spawned, bulk) => {
         this.#requests.watch(host, spawned);
-        writePauses.watch(host, spawned);
+        this.#writePauses.watch(host, spawned);
         this.#guests.started(host, spawned);
         whenRecoveredVmsListed(spawned.view, host.clock, () =>
           this.#startNode(host, spawned, bulk),
@@ -214,6 +215,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     // A test's teardown would otherwise run the agent's abort listeners on the real machine.
     const stop = node.stop.bind(node);
     node.stop = () => (this.loop.hasEnded ? Promise.resolve() : stop());
+    this.#writePauses.watchVmCalls(host, node);
     this.#started.set(host, { node, signal: stopping.signal });
     if (this.#isSetUp) this.#startAgent(host);
   }

@@ -1,27 +1,27 @@
 /**
  * Applies `pause-at-write`. A program that reads, decides and writes is wrong only if it stalls just
- * before its write, and a pause at a random time seldom hits that moment.
+ * before its write or its call about a VM, and a pause at a random time seldom hits that moment.
  */
+
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
+import type { DwcpNode } from '../../src/api/node.ts';
 import { pause } from '../world/faults.ts';
 import type { SimHost, World } from '../world/world.ts';
 
 interface PendingPause {
-  readonly collection: string;
+  /** A collection, or a call about a VM. */
+  readonly target: string;
   readonly hit: (writer: SimHost) => void;
 }
 
 export class WritePauses {
   readonly #world: World;
-  readonly #writtenCollections = new Set<string>();
+  readonly #usedTargets = new Set<string>();
   readonly #pending = new Set<PendingPause>();
 
   constructor(world: World) {
     this.#world = world;
-    world.faultHandlers.set(
-      'pause-at-write',
-      () => this.#writtenCollections.size > 0 && this.#begin(),
-    );
+    world.faultHandlers.set('pause-at-write', () => this.#usedTargets.size > 0 && this.#begin());
   }
 
   watch(host: SimHost, { ownership }: SpawnedNode): void {
@@ -30,20 +30,37 @@ export class WritePauses {
       const writes = commands.flatMap((command) =>
         command.type === 'batch' ? command.writes : [],
       );
-      for (const { key } of writes) this.#onWrite(host, key);
+      for (const { key } of writes) this.#onUse(host, key.slice(0, key.indexOf('/')));
       return propose(commands, ...rest);
     };
   }
 
-  /** Draws a collection first, so that frequent writes do not hide the rare ones. */
+  watchVmCalls(host: SimHost, node: DwcpNode): void {
+    const { vms } = node;
+    const watched =
+      <Args extends unknown[], Result>(name: string, call: (...args: Args) => Result) =>
+      (...args: Args): Result => {
+        // No collection has such a name.
+        this.#onUse(host, `/${name}`);
+        return call(...args);
+      };
+    vms.define = watched('define', vms.define);
+    vms.start = watched('start', vms.start);
+    vms.stop = watched('stop', vms.stop);
+    node.migrate = watched('migrate', node.migrate.bind(node));
+  }
+
+  /** Draws a target first, so that frequent writes do not hide the rare ones. */
   #begin(): () => void {
-    const collections = [...this.#writtenCollections];
-    const drawn = this.#world.random('pause-at-write').below(collections.length);
+    const targets = [...this.#usedTargets];
+    const drawn = this.#world.random('pause-at-write').below(targets.length);
+    const target = targets[drawn] as string;
+    const act = target.startsWith('/') ? 'made a call about a VM' : 'wrote a document';
     let resume: (() => void) | null = null;
     const pending: PendingPause = {
-      collection: collections[drawn] as string,
+      target,
       hit: (writer) => {
-        this.#world.sometimes('a host was paused just before it wrote a document');
+        this.#world.sometimes(`a host was paused just before it ${act}`);
         resume = pause(writer);
       },
     };
@@ -54,11 +71,10 @@ export class WritePauses {
     };
   }
 
-  #onWrite(host: SimHost, key: string): void {
-    const collection = key.slice(0, key.indexOf('/'));
-    this.#writtenCollections.add(collection);
+  #onUse(host: SimHost, target: string): void {
+    this.#usedTargets.add(target);
     for (const pending of this.#pending) {
-      if (pending.collection === collection && this.#pending.delete(pending)) pending.hit(host);
+      if (pending.target === target && this.#pending.delete(pending)) pending.hit(host);
     }
   }
 }

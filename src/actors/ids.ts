@@ -9,8 +9,15 @@ export interface MigrationAndTransferIds {
 }
 
 export function newMigrationIds(random: Random): MigrationAndTransferIds {
-  const hex = randomHex(random, 6);
-  return { migrationId: hex, transferId: Number.parseInt(hex, 16) };
+  return idsOfMigration(randomHex(random, 6));
+}
+
+export function idsOfMigration(migrationId: string): MigrationAndTransferIds {
+  return { migrationId, transferId: Number.parseInt(migrationId, 16) };
+}
+
+export function isMigrationId(text: string): boolean {
+  return /^[0-9a-f]{12}$/.test(text);
 }
 
 /** A new key for each migration keeps a guest from crafting pages with colliding digests. */

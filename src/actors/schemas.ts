@@ -1,8 +1,10 @@
 /** The basic schemas for data from peers, from disk and from callers. */
 
 import { z } from 'zod';
+import type { Lease } from '../ports/lease.ts';
+import { isClusterId } from '../protocols/ownership/upgrade.ts';
 import { DwcpError } from '../util/errors.ts';
-import { isGuestName } from '../util/input/name.ts';
+import { isGuestName, isNodeId } from '../util/input/name.ts';
 
 export const text = z.string().max(4_000);
 
@@ -11,6 +13,12 @@ export const name = text.min(1);
 export const vmNameSchema = name.refine(isGuestName);
 
 export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
+
+export const leaseSchema: z.ZodType<Lease> = z.object({
+  name: z.string().refine(isNodeId),
+  token: z.int().min(0),
+  cluster: z.string().refine(isClusterId),
+});
 
 /** A field that may be absent. In a decoded protobuf message it is null then. */
 export function optional<T>(schema: z.ZodType<T>): z.ZodOptional<z.ZodType<T | undefined>> {

@@ -1,7 +1,7 @@
 /** The embedder's own values in the replicated log. */
 import type { Observable } from 'rxjs';
+import type { GuardOptions } from '../ports/lease.ts';
 import type { CallOptions } from '../util/pending-calls.ts';
-import type { Lease } from './elections.ts';
 
 /** The options of a collection. */
 export interface DocumentsOptions<T> {
@@ -73,12 +73,6 @@ export interface ListOptions extends CallOptions {
 export interface WatchOptions extends Pick<ListOptions, 'prefix'> {
   /** The `at` of the last change that you have seen, or a revision. */
   readonly after?: number | undefined;
-}
-
-/** The options of a call that only the holder of a lease should make. */
-export interface GuardOptions extends CallOptions {
-  /** The call rejects with `ERR_DWCP_LEASE_LOST` unless the log still has this term of the lease. */
-  readonly ifHeld?: Lease | undefined;
 }
 
 /** The options of `put` and `delete`. */

@@ -1,4 +1,5 @@
 /** Elects one host of the cluster for a job. */
+import type { Lease } from '../ports/lease.ts';
 
 /** The options of `node.elect`. */
 export interface ElectOptions {
@@ -16,14 +17,4 @@ export interface Term {
   /** Aborted when the term ends, before another host may begin one. */
   readonly signal: AbortSignal;
   readonly lease: Lease;
-}
-
-/** Identifies one term. It is plain data, so another host can write with a copy of it. */
-export interface Lease {
-  /** The name of the election. */
-  readonly name: string;
-  /** A fencing token: greater than that of every earlier term, but not in steps of 1. */
-  readonly token: number;
-  /** The id of the cluster. A new cluster counts its tokens from 1. */
-  readonly cluster: string;
 }

@@ -1,4 +1,5 @@
 /** The public interface of a running node, as `startNode` in `src/index.ts` returns it. */
+
 import type { Observable } from 'rxjs';
 import type { ContentCacheCounters } from '../ports/content-cache.ts';
 import type { DomainHandle, Domains } from '../ports/domains.ts';
@@ -7,6 +8,7 @@ import type { GroupChange, GroupMember } from '../ports/group/group.ts';
 import type { GroupView } from '../ports/group/ownership.ts';
 import type { SharedState } from '../ports/group/shared-state.ts';
 import type { GuestHandle } from '../ports/hypervisor.ts';
+import type { GuardOptions } from '../ports/lease.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { MigrateOptions, MoveCheck } from '../ports/migration.ts';
 import type { Maintenance, Placement } from '../ports/placement.ts';
@@ -17,7 +19,7 @@ import type { DialledAddress, HostPort } from '../ports/transport.ts';
 import type { Vms, WaitingVm } from '../ports/vms.ts';
 import type { CallOptions } from '../util/pending-calls.ts';
 import type { ActorAddress, ActorHandle, ActorType } from './actors.ts';
-import type { Documents, DocumentsOptions, GuardOptions, Write } from './documents.ts';
+import type { Documents, DocumentsOptions, Write } from './documents.ts';
 import type { EachVmOptions } from './each-vm.ts';
 import type { ElectOptions, Term } from './elections.ts';
 import type {
@@ -122,8 +124,12 @@ export interface DwcpNode extends AsyncDisposable {
    * The owner of every VM in the cluster, according to the log entries that this host has applied.
    */
   owners(): readonly VmOwner[];
-  /** Starts a migration. An aborted signal or a timeout cancels it, if that is still possible. */
-  migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession;
+  /**
+   * Starts a migration, wherever the VM is; under PBFT, only of a VM on this host. An aborted signal
+   * or a timeout cancels it, if that is still possible. With `ifHeld`, the VM stays on its source
+   * unless the term lasts until the switchover.
+   */
+  migrate(guestName: string, options: MigrateOptions & GuardOptions): MigrationSession;
   /**
    * A dry run of `migrate`: changes nothing, and rejects with the error that would refuse the
    * migration.
@@ -225,7 +231,7 @@ export interface DwcpNode extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
-/** An outgoing migration, as {@link DwcpNode.migrate} returns it. */
+/** A migration, as {@link DwcpNode.migrate} returns it. */
 export interface MigrationSession {
   readonly id: string;
   readonly progress$: Observable<MigrationProgress>;

@@ -4,10 +4,12 @@
  */
 
 import type { Completion, DwcpError } from '../util/errors.ts';
+import type { CallOptions } from '../util/pending-calls.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { FileFingerprint } from './file-content.ts';
 import type { Guard } from './guard.ts';
 import type { Guest, GuestReference } from './hypervisor.ts';
+import type { GuardOptions } from './lease.ts';
 import type { ImageRecord } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type { VolumeInspector } from './volumes.ts';
@@ -24,7 +26,7 @@ export interface Vms {
    */
   define(vm: string, definition: VmSpec | null, options?: DefineOptions): Promise<void>;
   /** The definitions in this host's copy of the log, by name. For libvirt's, see `Domains`. */
-  list(): Promise<readonly DefinedVm[]>;
+  list(options?: ListVmsOptions): Promise<readonly DefinedVm[]>;
   /**
    * Starts `vm` on `host`, by default on the host that placement chooses. Rejects with
    * `ERR_DWCP_GUEST_STATE` if the VM is running, `ERR_DWCP_NOT_OWNER` if an unreachable host owns
@@ -71,13 +73,22 @@ export interface VmSurvival {
 }
 
 /** The options of {@link Vms.define}. */
-export interface DefineOptions {
+export interface DefineOptions extends GuardOptions {
   /** Starts the VM again on its host after a reboot or a crash, until the VM is stopped. */
   readonly autostart?: boolean;
 }
 
+/** The options of {@link Vms.list}. */
+export interface ListVmsOptions extends CallOptions {
+  /**
+   * Includes every change that any host completed before the call. That needs a quorum; without this
+   * option, the answer may lag.
+   */
+  readonly current?: boolean;
+}
+
 /** The options of {@link Vms.start}. */
-export interface StartOptions {
+export interface StartOptions extends GuardOptions {
   readonly host?: string;
   /**
    * Boots the VM even if its TPM state, UEFI variables or saved memory are missing, which otherwise
@@ -87,7 +98,7 @@ export interface StartOptions {
 }
 
 /** The options of {@link Vms.stop}. */
-export interface StopOptions {
+export interface StopOptions extends GuardOptions {
   readonly force?: boolean;
   /**
    * Frees the VM's name without killing anything. It is for a VM whose owner has no record of its

@@ -101,7 +101,10 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
     case 'define': {
       const { vm, spec, autostart = false } = command;
       const isAutostart = spec !== null && autostart;
-      return vms.run(new Define(vm, spec && validateVmSpec(spec), knowledge, isAutostart), done);
+      return vms.run(
+        new Define(vm, spec && validateVmSpec(spec), knowledge, { autostart: isAutostart }),
+        done,
+      );
     }
     case 'setDrained':
       return placement.drains[command.isDrained ? 'drain' : 'undrain'](command.host, done);

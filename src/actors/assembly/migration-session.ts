@@ -1,52 +1,114 @@
-/** Starts a migration for the public API, and wraps it in a `MigrationSession`. */
-import type { Observable } from 'rxjs';
+/** `node.migrate` and `node.checkMove`, for a VM on this host or on another. */
+
+import { type Observable, Subject } from 'rxjs';
 import type { MigrationSession } from '../../api/node.ts';
-import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
+import type {
+  GuardOptions,
+  MigrateOptions,
+  MigrationProgress,
+  MigrationReceipt,
+  MoveCheck,
+} from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {
   type CallOptions,
   onAbortOrTimeout,
   validateAbortSignal,
 } from '../../util/pending-calls.ts';
+import { runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { newMigrationIds } from '../ids.ts';
 import { validateGuestName, validateMigrateOptions } from '../options/accept.ts';
+import { acceptGuard } from '../vms/call-guard.ts';
 import type { NodeActors } from './node-actors.ts';
+import { findRemoteMigration } from './remote-migration.ts';
+
+type Steer = (verb: 'cancel' | 'cutover') => Promise<unknown>;
 
 export function startMigration(
-  { view, actor, calls, random }: NodeActors,
+  node: NodeActors,
   guestName: string,
-  { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+  { signal, timeoutMs, ...options }: MigrateOptions & GuardOptions,
 ): MigrationSession {
-  const ids = newMigrationIds(random);
-  const { migrationId } = ids;
-  const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
+  const { view, vms, random } = node;
+  const { migrationId } = newMigrationIds(random);
+  const progress$ = new Subject<MigrationProgress>();
+  let [isCancelled, hasEnded] = [false, false];
+  const searchForSource = new AbortController();
+  /** Null until the source is known. */
+  let steer: Steer | null = null;
+  let onSourceFound = (): void => {};
+  const sourceFound = new Promise<void>((resolve) => (onSourceFound = resolve));
+
+  function* migrate(): Steps<MigrationReceipt> {
+    const vm = validateGuestName(guestName);
+    const accepted = {
+      ...validateMigrateOptions(options),
+      ...(yield* acceptGuard(vms, `migrate "${vm}"`, options)),
+    };
+    const remote = yield* findRemoteMigration(node, vm, migrationId);
+    if (isCancelled || hasEnded) throw new DwcpError('ERR_DWCP_CANCELLED', 'nobody waits any more');
+    steer = (verb) =>
+      run<unknown>(node, remote?.ask(verb) ?? vms.migrationCalls.steer(verb, migrationId));
+    onSourceFound();
+    if (remote === null) {
+      view.progressOf(migrationId).subscribe(progress$);
+      return yield* vms.migrationCalls.migrate(vm, migrationId, accepted);
+    }
+    const receipt = yield* remote.migrate(accepted, {
+      onStatus: (status) => progress$.next(status),
+      isCancelled: () => isCancelled,
+      isAbandoned: () => hasEnded,
+    });
+    progress$.complete();
+    return receipt;
+  }
+
   const cancel = (): void => {
-    calls.ask(actor, (done) => ({ type: 'cancel', migrationId, done })).catch(() => {});
+    isCancelled = true;
+    if (steer === null) searchForSource.abort();
+    else steer('cancel').catch(() => {});
   };
-  const cutover = (): Promise<void> =>
-    calls.ask(actor, (done) => ({ type: 'cutover', migrationId, done }));
-  const migrate = (): Promise<MigrationReceipt> =>
-    calls.ask(actor, (done) => ({
-      type: 'migrate',
-      ...ids,
-      guestName: validateGuestName(guestName),
-      options: validateMigrateOptions(options),
-      mayWait: true,
-      mayBeStopped: true,
-      done,
-    }));
-  const done = runCancellable(migrate, { signal, timeoutMs }, cancel);
+  const cutover = async (): Promise<void> => {
+    if (steer === null) await Promise.race([sourceFound, done]);
+    await steer?.('cutover');
+  };
+  const begin = (): Promise<MigrationReceipt> =>
+    run(node, migrate(), { signal: searchForSource.signal });
+  const done = runCancellable(begin, { signal, timeoutMs }, cancel);
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.
-  done.catch(() => view.completeMigrationProgress(migrationId));
+  done.catch(() => {
+    hasEnded = true;
+    view.completeMigrationProgress(migrationId);
+    progress$.complete();
+  });
   return {
     id: migrationId,
-    progress$,
+    progress$: progress$.asObservable(),
     done,
     held: whenReadyForCutover(progress$, done),
     cutover,
     cancel,
   };
+}
+
+export function checkMove(
+  node: NodeActors,
+  guestName: string,
+  { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+): Promise<MoveCheck> {
+  function* check(): Steps<MoveCheck> {
+    const { migrationId } = newMigrationIds(node.random);
+    const [vm, accepted] = [validateGuestName(guestName), validateMigrateOptions(options)];
+    const remote = yield* findRemoteMigration(node, vm, migrationId);
+    return yield* remote?.check(accepted) ??
+      node.vms.migrationCalls.check(vm, migrationId, accepted);
+  }
+  return run(node, check(), { signal, timeoutMs });
+}
+
+function run<T>({ calls }: NodeActors, steps: Steps<T>, options?: CallOptions): Promise<T> {
+  return calls.begin((done) => runStepsWithoutClock(steps, done), options);
 }
 
 /**

@@ -14,6 +14,7 @@ import type {
   GroupChange,
   GroupMember,
   GroupView,
+  GuardOptions,
   GuestHandle,
   GuestStatus,
   Maintenance,
@@ -62,16 +63,10 @@ import { ActorCalls } from '../ask.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
 import { validateGroupChange } from '../era/proposals.ts';
-import { newMigrationIds } from '../ids.ts';
 import type { ListeningPorts } from '../link/options.ts';
 import { discardResumeConflictError } from '../node/custody/claim-errors.ts';
 import type { NodeMessage } from '../node/node.ts';
-import {
-  linkMode,
-  validateBandwidth,
-  validateGuestName,
-  validateMigrateOptions,
-} from '../options/accept.ts';
+import { linkMode, validateBandwidth, validateGuestName } from '../options/accept.ts';
 import { placementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
@@ -80,7 +75,7 @@ import { peerStatus } from '../view/view.ts';
 import { domainsFacade, vmsFacade } from '../vms/facade.ts';
 import { adoptHandle } from './adopt-handle.ts';
 import type { HostIdentity } from './host-identity.ts';
-import { startMigration } from './migration-session.ts';
+import { checkMove, startMigration } from './migration-session.ts';
 import { actorsByNode, type NodeActors } from './node-actors.ts';
 import type { SpawnedNode } from './spawn.ts';
 
@@ -337,7 +332,7 @@ export class RunningNode implements DwcpNode {
     return this.#node.ownership.list().map(vmOwner);
   }
 
-  migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession {
+  migrate(guestName: string, options: MigrateOptions & GuardOptions): MigrationSession {
     const session = startMigration(this.#node, guestName, options);
     const progress$ = guardObservable(session.progress$, 'progress$', (error) =>
       this.#onException(error),
@@ -345,21 +340,8 @@ export class RunningNode implements DwcpNode {
     return { ...session, progress$ };
   }
 
-  checkMove(
-    guestName: string,
-    { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
-  ): Promise<MoveCheck> {
-    const command = (done: Completion<MoveCheck>): NodeMessage => ({
-      type: 'dryRun',
-      step: 'begin',
-      mayBeStopped: true,
-      id: newMigrationIds(this.#node.random).migrationId,
-      guestName: validateGuestName(guestName),
-      options: validateMigrateOptions(options),
-      linkBytesPerSec: this.#node.placement.rates.expectedBytesPerSec(options.to),
-      done,
-    });
-    return this.#ask(command, { signal, timeoutMs });
+  checkMove(guestName: string, options: MigrateOptions & CallOptions): Promise<MoveCheck> {
+    return checkMove(this.#node, guestName, options);
   }
 
   migrations(): readonly MigrationStatus[] {

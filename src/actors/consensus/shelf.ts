@@ -6,7 +6,9 @@
 import type { z } from 'zod';
 import type { EventNote } from '../../ports/events.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Guarded } from '../../ports/lease.ts';
 import type { DocumentCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
+import { leaseLostError } from '../../protocols/ownership/guards.ts';
 import { LoggedDocument } from '../../protocols/ownership/logged-document.ts';
 import {
   FORMAT_3_QUOTA_CHARS,
@@ -42,6 +44,10 @@ export interface DocumentKind<T> {
   readonly isEquivalentDraft?: (ownDocument: T, draft: T, voter: string) => boolean;
   /** What the cluster's history says of a change, if anything. Null is no document. */
   readonly eventOf?: (name: string, before: T | null, after: T | null) => EventNote | null;
+}
+
+interface PutOptions extends Guarded {
+  readonly purpose?: QuotaPurpose | undefined;
 }
 
 const PROPOSAL_TIMEOUT_MS = 10_000;
@@ -153,7 +159,12 @@ export class Shelf<T> {
    * Writes a document, or removes it if `value` is null. This is a compare-and-swap: it fails if
    * the log has a later revision than the one this host sees now.
    */
-  put(name: string, value: T | null, done: Completion<void>, purpose?: QuotaPurpose): void {
+  put(
+    name: string,
+    value: T | null,
+    done: Completion<void>,
+    { purpose, ifHeld }: PutOptions = {},
+  ): void {
     const commandFields = this.#commandFieldsFor(name);
     const text = value === null ? null : this.#jsonToPropose(commandFields.key, value);
     const sizeBytes =
@@ -161,7 +172,7 @@ export class Shelf<T> {
     const addedBytes = sizeBytes - (this.document(name)?.sizeBytes ?? 0);
     const event = this.#kind.eventOf?.(name, this.get(name), value);
     const command = { type: 'put', ...commandFields, text, ...(event && { event }) } as const;
-    this.#proposeWithinQuota(command, addedBytes, purpose, done);
+    this.#proposeWithinQuota({ ...command, ...(ifHeld && { ifHeld }) }, addedBytes, purpose, done);
   }
 
   annotate(name: string, note: string, done: Completion<void>): void {
@@ -170,7 +181,7 @@ export class Shelf<T> {
   }
 
   #proposeWithinQuota(
-    command: DocumentCommand,
+    command: DocumentCommand & Guarded,
     addedBytes: number,
     purpose: QuotaPurpose | undefined,
     done: Completion<void>,
@@ -212,7 +223,7 @@ export class Shelf<T> {
     return this.#kind.schema.safeParse(readJson(text)).data ?? null;
   }
 
-  #propose(command: DocumentCommand, done: Completion<void>): void {
+  #propose(command: DocumentCommand & Guarded, done: Completion<void>): void {
     this.#dependencies.ownership.propose([command], PROPOSAL_TIMEOUT_MS, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const answer = outcome.value;
@@ -220,8 +231,10 @@ export class Shelf<T> {
     });
   }
 
-  #errorForRefusal(code: OwnershipRefusal, command: DocumentCommand): DwcpError {
+  #errorForRefusal(code: OwnershipRefusal, command: DocumentCommand & Guarded): DwcpError {
     const { self, applied } = this.#dependencies;
+    if (code === 'leaseLost' && command.ifHeld)
+      return leaseLostError('save the change', command.ifHeld);
     if (code === 'unknownVm') {
       const hosts = applied.machine.votersBeforeFormat2();
       return formatPendingError('store VM definitions, rules or roll-outs', hosts);

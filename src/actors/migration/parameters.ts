@@ -2,9 +2,11 @@
  * Builds a migration's parameters, which both hosts agree on, from the operator's options,
  * the VM's description and the host's defaults.
  */
+
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES_BY_GUEST_KIND, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
+import type { Guarded } from '../../ports/lease.ts';
 import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import {
   JSON_FIELD_BYTES_MAX,
@@ -26,7 +28,7 @@ export interface MigrationHostSettings {
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
-export interface OptionsWithDefaults extends MigrateOptions {
+export interface OptionsWithDefaults extends MigrateOptions, Guarded {
   /**
    * A plan's choice, which replaces the setting. Unlike `allowPostcopy`, it lets a VM that cannot
    * use post-copy migrate without it.

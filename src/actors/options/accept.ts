@@ -3,6 +3,7 @@
  * would otherwise fail assertions later. Accepted values are normalised: numeric text becomes a
  * number, and a keyword gets its canonical case.
  */
+
 import { z } from 'zod';
 import {
   ELECTION_MS,
@@ -14,6 +15,7 @@ import {
   type StartNodeOptions,
 } from '../../api.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
+import type { Guarded, GuardOptions } from '../../ports/lease.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { SETTINGS } from '../../protocols/settings/table.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -34,6 +36,7 @@ import {
 } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
+import { GUARD_OPTIONS } from '../embedder/call-options.ts';
 import { DOWNTIME_MS_MAX, MIGRATE_OPTIONS } from './migrate-options.ts';
 import { FENCING_OPTIONS, NETWORK_OPTIONS, SHUTDOWN_OPTIONS } from './vm-settings.ts';
 
@@ -165,6 +168,14 @@ const migrateOptionsSchema = optionsSchema<MigrateOptions>(
   ['to'],
 );
 
+const guardSchema = optionsSchema<Guarded>({ ifHeld: GUARD_OPTIONS.ifHeld });
+
+/** Returns the caller's own lease, by which its term is known. */
+export function validateGuard(options: GuardOptions): GuardOptions['ifHeld'] {
+  validateInput(guardSchema, 'the options', options);
+  return options.ifHeld;
+}
+
 export function validateGuestName(name: string): string {
   return validateInput(guestName, 'the name of a VM', name);
 }
@@ -175,8 +186,11 @@ export function validateBandwidth(bytesPerSec: number): number {
 }
 
 /** Returns the normalised options of a migration. Throws `ERR_DWCP_USAGE` for an invalid option. */
-export function validateMigrateOptions(options: MigrateOptions): MigrateOptions {
+export function validateMigrateOptions(
+  options: MigrateOptions & Guarded,
+): MigrateOptions & Guarded {
   const accepted = validateInput(migrateOptionsSchema, 'the options', options);
+  validateGuard(options);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
   validateInput(integerInRange({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
   if (accepted.hold !== true && accepted.cutoverAt === undefined) return accepted;

@@ -106,17 +106,17 @@ export class Backups {
       if (existsAlready) continue;
       // The definition goes last, because a repeated restore skips a VM that has it.
       if (vmRules !== null && rules.document(vm) === undefined)
-        writes.push((next) => rules.put(vm, vmRules, next, 'restore'));
+        writes.push((next) => rules.put(vm, vmRules, next, { purpose: 'restore' }));
       if (definition === null) continue;
       if (vmVolumes !== undefined && volumes.document(vm) === undefined)
-        writes.push((next) => volumes.put(vm, vmVolumes, next, 'restore'));
+        writes.push((next) => volumes.put(vm, vmVolumes, next, { purpose: 'restore' }));
       const unconfirmedDefinition = { ...definition, unconfirmed: 'restored' } as const;
       writes.push((next) => this.#putIfAbsent(vm, unconfirmedDefinition, next));
     }
     const exemptions = new Shelf(this.#dependencies, EXEMPTION_KIND);
     for (const [uuid, exemption] of Object.entries(saved.exemptions ?? {})) {
       if (exemptions.document(uuid) === undefined)
-        writes.push((next) => exemptions.put(uuid, exemption, next, 'restore'));
+        writes.push((next) => exemptions.put(uuid, exemption, next, { purpose: 'restore' }));
     }
     const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
     if (error !== null && !NON_FATAL_RESTORE_ERROR_CODES.has(error.code)) throw error;
@@ -141,7 +141,7 @@ export class Backups {
     const writes = missing.map(
       ([key, value]): DeferredWrite =>
         (next) =>
-          shelf.put(key, value, next, 'restore'),
+          shelf.put(key, value, next, { purpose: 'restore' }),
     );
     const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
     if (error !== null) throw error;
@@ -212,7 +212,7 @@ export class Backups {
 
   #putIfAbsent(vm: string, definition: Definition, done: Completion<void>): void {
     if (this.#definitions.document(vm) === undefined)
-      this.#definitions.put(vm, definition, done, 'restore');
+      this.#definitions.put(vm, definition, done, { purpose: 'restore' });
     else done(succeeded(undefined));
   }
 

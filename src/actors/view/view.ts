@@ -23,7 +23,7 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { NetworkPath } from '../../protocols/link/network-path.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
-import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { DwcpError, type ErrorCode, type Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
@@ -306,4 +306,8 @@ export function toProblem(error: DwcpError): Problem;
 export function toProblem(error: DwcpError | null): Problem | null;
 export function toProblem(error: DwcpError | null): Problem | null {
   return error && { code: error.code, message: error.message, hint: error.hint };
+}
+
+export function errorOf({ code, message, hint }: Problem): DwcpError {
+  return new DwcpError(code as ErrorCode, message, hint === null ? {} : { hint });
 }

@@ -45,6 +45,16 @@ export class VmDefinitionReader {
     this.#run(this.#domains.summaries(), done);
   }
 
+  /** Completes once this host has applied everything that was committed before the call. */
+  makeCurrent(done: Completion<void>): void {
+    const { ownership } = this.#dependencies;
+    if (ownership.confirmCurrent === undefined) return this.#definitions.catchUp(done);
+    ownership.confirmCurrent((confirmed) => {
+      if (confirmed.ok && confirmed.value) done(succeeded(undefined));
+      else this.#definitions.catchUp(done);
+    });
+  }
+
   /**
    * Catches up with the log for a procedure. That compares its VM with all running ones in one
    * step, so their definitions are parsed here.

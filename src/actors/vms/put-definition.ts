@@ -15,7 +15,7 @@ export function putDefinition(
   action: PortAction & { type: 'putDefinition' },
   done: Completion<void>,
 ): void {
-  const { spec, autostart } = action;
+  const { spec, autostart, ifHeld } = action;
   const put = (templates: readonly BackingFileFingerprint[]): void => {
     // Repeating a definition, as a script may, confirms nothing.
     const unconfirmedReason = definitions.get(vm)?.unconfirmed;
@@ -38,7 +38,7 @@ export function putDefinition(
     const definition = outcomeOf(
       () => spec && { ...definitionOf(vm, spec, facts), ...optionalFields },
     );
-    if (definition.ok) definitions.put(vm, definition.value, done);
+    if (definition.ok) definitions.put(vm, definition.value, done, { ifHeld });
     else done(definition);
   };
   const { fingerprintBackingFiles } = dependencies.ports;

@@ -2,17 +2,27 @@
 
 import { z } from 'zod';
 import type { EventKind } from '../../ports/events.ts';
-import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
+import {
+  type FenceProof,
+  type FindWritersRequest,
+  MIGRATION_VERBS,
+  type MigrationRequest,
+  type VmRequest,
+} from '../../protocols/vms/procedure.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import type { AnswerTo } from '../call-wire.ts';
 import { causeSchema } from '../events/schemas.ts';
-import { amount, name, optional, vmNameSchema } from '../schemas.ts';
+import { isMigrationId } from '../ids.ts';
+import { amount, leaseSchema, name, optional, vmNameSchema } from '../schemas.ts';
 import type { KnownCause } from '../view/causes.ts';
 import { writersSchema, writtenVolumesSchema } from './writers/schemas.ts';
 
 /** An operator's request, which one agent passes on to another. */
 export type ForwardedRequest = z.output<typeof forwardedRequestSchema>;
-export type VmCallRequest = (VmRequest & WithCause) | FindWritersRequest | ForwardedRequest;
+export type VmCallRequest =
+  | ((VmRequest | MigrationRequest) & WithCause)
+  | FindWritersRequest
+  | ForwardedRequest;
 export type VmAnswerTo<R extends VmCallRequest> = AnswerTo<R, typeof VM_CALLS.answerSchemas>;
 
 export interface WithCause {
@@ -53,6 +63,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     vm: vmNameSchema,
     stateIsLost: z.boolean().optional(),
     cause: optional(causeSchema),
+    ifHeld: optional(leaseSchema),
   }),
   z.object({
     type: z.literal('guard'),
@@ -68,12 +79,21 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     disks: writtenVolumesSchema,
     wantsRefusal: z.boolean().optional(),
   }),
+  z.object({
+    type: z.literal('migration'),
+    verb: z.enum(MIGRATION_VERBS),
+    vm: vmNameSchema,
+    migrationId: z.string().refine(isMigrationId),
+    optionsJson: z.string(),
+    cause: optional(causeSchema),
+  }),
   z.object({ type: z.literal('resume'), vm: vmNameSchema, epoch: amount }),
   z.object({
     type: z.literal('alreadyOff'),
     vm: vmNameSchema,
     epoch: optional(amount),
     cause: optional(causeSchema),
+    ifHeld: optional(leaseSchema),
   }),
   z.object({
     type: z.literal('vouch'),
@@ -85,6 +105,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     vm: vmNameSchema,
     force: z.boolean(),
     cause: optional(causeSchema),
+    ifHeld: optional(leaseSchema),
     epoch: optional(amount),
   }),
 ]);
@@ -103,6 +124,7 @@ export const VM_CALLS = {
     fence: fenceProofSchema,
     findWriters: writersSchema,
     admin: forwardedMessageSchema,
+    migration: z.string().startsWith('{'),
   },
 };
 

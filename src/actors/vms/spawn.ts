@@ -4,11 +4,13 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { VmSurvival } from '../../ports/vms.ts';
 import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
+import { leaseLostError } from '../../protocols/ownership/guards.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
 import { DomainDiscovery } from '../../protocols/vms/domains/discovery.ts';
@@ -62,6 +64,7 @@ import {
   type KnowledgeDependencies,
 } from './knowledge.ts';
 import { type SpawnedLease, spawnLease } from './lease.ts';
+import { MigrationCalls } from './migration-calls.ts';
 import {
   type ProcedureDependencies,
   type ProceduresMessage,
@@ -104,6 +107,7 @@ export class VmSubsystem {
   readonly startChecks: HostStartChecks;
   readonly listings: VmDefinitionReader;
   readonly shutdown: ActorRef<ShutdownMessage>;
+  readonly migrationCalls: MigrationCalls;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveForwardedAdminRequest = (_: ForwardedRequest, done: Completion<Uint8Array>): void =>
     done(failed(embeddedHostError(this.#dependencies.self)));
@@ -164,6 +168,7 @@ export class VmSubsystem {
       run,
       call: this.call.bind(this),
     });
+    this.migrationCalls = new MigrationCalls(dependencies);
     this.startChecks = new HostStartChecks(dependencies, this.#definitions, this);
     const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
@@ -243,6 +248,14 @@ export class VmSubsystem {
     else tellOrFail(this.#lease.actor, { type: 'release', done }, done);
   }
 
+  get clock(): Clock {
+    return this.#dependencies.clock;
+  }
+
+  protocolVersionOf(host: string): number | undefined {
+    return this.#dependencies.links.protocolVersionOf(host);
+  }
+
   isLeaseOverdue(vm: string): boolean {
     return this.#lease?.isOverdue(vm) === true;
   }
@@ -285,7 +298,9 @@ export class VmSubsystem {
     if (request.type === 'admin') return this.serveForwardedAdminRequest(request, done);
     const refusal = untrustedPeerRefusal(request, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
-    if (request.type === 'findWriters')
+    if (request.type === 'migration')
+      runStepsWithoutClock(this.migrationCalls.answer(request), done);
+    else if (request.type === 'findWriters')
       runSteps(this.#dependencies.clock, this.writers.finder.answer(request), done);
     else this.#serve(request, done);
   }
@@ -337,10 +352,13 @@ export class VmSubsystem {
           : answer(succeeded(DONE_INPUT));
       case 'propose':
         return ownership.propose([action.command], action.timeoutMs, (outcome) => {
+          if (!outcome.ok || outcome.value.ok) return done(outcome);
+          const [{ code }, { ifHeld }] = [outcome.value, action.command];
+          const lostLease = code === 'leaseLost' && ifHeld;
           done(
-            outcome.ok && !outcome.value.ok
-              ? failed(changeRejectedError(outcome.value.code))
-              : outcome,
+            failed(
+              lostLease ? leaseLostError(`stop "${vm}"`, lostLease) : changeRejectedError(code),
+            ),
           );
         });
       case 'fenceOwner': {

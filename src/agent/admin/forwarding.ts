@@ -11,7 +11,8 @@ import { actorsByNode, actorsOf } from '../../actors/assembly/node-actors.ts';
 import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
 import { checkRules } from '../../actors/placement/spawn.ts';
 import { validate } from '../../actors/schemas.ts';
-import { isUnfinished, toProblem } from '../../actors/view/view.ts';
+import { errorOf, isUnfinished, toProblem } from '../../actors/view/view.ts';
+import { agentRestartedError } from '../../actors/vms/migration-calls.ts';
 import { FORWARDED_MESSAGE_BYTES_MAX, type ForwardedRequest } from '../../actors/vms/requests.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type {
@@ -22,7 +23,7 @@ import type {
   Problem,
 } from '../../api.ts';
 import { hostOfStoppedVm } from '../../protocols/vms/stopped/host.ts';
-import { DwcpError, type ErrorCode } from '../../util/errors.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { shell } from '../../util/shell.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
@@ -352,20 +353,9 @@ export class MigrationForwarder {
   }
 }
 
-function errorOf({ code, message, hint }: Problem): DwcpError {
-  return new DwcpError(code as ErrorCode, message, hint === null ? {} : { hint });
-}
-
 function bounded(message: Uint8Array): Uint8Array {
   if (message.length <= FORWARDED_MESSAGE_BYTES_MAX) return message;
   throw new DwcpError('ERR_DWCP_LIMIT', 'the message is too large to pass between agents', {
     hint: 'Run the command on the host that has the VM.',
-  });
-}
-
-function agentRestartedError(host: string): DwcpError {
-  const what = `the agent of "${host}" restarted during the migration, which may still go on`;
-  return new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, {
-    hint: 'See its state with: dwcp moves',
   });
 }

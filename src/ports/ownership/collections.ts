@@ -1,5 +1,7 @@
 /** The embedder's documents and leases in the replicated log, and the commands that write them. */
 
+import type { Lease } from '../lease.ts';
+
 /** These limits decide the result of commands, so they must be the same on every replica. */
 export const COLLECTION_LIMITS = {
   /** In all collections together. */
@@ -30,7 +32,7 @@ export interface DocumentWrite {
   /** Null for an unconditional write, and 0 if the document must not exist. */
   readonly ifRevision: number | null;
   /** Allowed only from data format 5 on. */
-  readonly ifHeld?: LeaseId;
+  readonly ifHeld?: Lease;
   /** This write and the one before it succeed or fail together. Only from data format 6 on. */
   readonly joinsPrevious?: true;
 }
@@ -78,13 +80,6 @@ export type DocumentChangeListener = (
   current: DocumentVersion | null,
   at: number | null,
 ) => void;
-
-/** One term of a lease. */
-export interface LeaseId {
-  readonly name: string;
-  readonly token: number;
-  readonly cluster: string;
-}
 
 export interface LeaseRecord {
   /** Null once the log has revoked the lease, as when its holder restarts or is removed. */

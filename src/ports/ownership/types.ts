@@ -8,6 +8,7 @@
  */
 
 import type { EventNote } from '../events.ts';
+import type { Guarded } from '../lease.ts';
 import type { BatchCommand, LeaseCommand } from './collections.ts';
 import type { RunReportCommand } from './history.ts';
 import type { RenewCommand } from './host-lease.ts';
@@ -32,7 +33,8 @@ export type OwnershipOrigin =
   | { readonly type: 'migrated'; readonly migrationId: string; readonly from: string }
   | { readonly type: 'claimed'; readonly operator: string; readonly from: string };
 
-export interface PreparedMigration {
+/** It keeps the guard of its `prepare`, which decides about its `commit` too. */
+export interface PreparedMigration extends Guarded {
   readonly migrationId: string;
   readonly to: string;
 }
@@ -192,7 +194,7 @@ export interface UpgradeCommand {
 export type OwnershipCommand = PlainCommand & {
   /** For the cluster's history. It is left out before data format 6. */
   readonly event?: EventNote;
-};
+} & Guarded;
 
 type PlainCommand =
   | HostCommand
@@ -325,7 +327,9 @@ export type OwnershipRefusal =
    */
   | 'notVouched'
   /** The document or the host's lease is no longer at the revision that the command names. */
-  | 'otherRevision';
+  | 'otherRevision'
+  /** The term in `ifHeld` has ended. */
+  | 'leaseLost';
 
 /** `vm` is the state after the command, null when there is no such VM (any more). */
 export type OwnershipAnswer =

@@ -10,11 +10,19 @@ import type {
   OwnershipCommand,
   OwnershipOrigin,
   OwnershipRefusal,
+  PreparedMigration,
   ReplacedHost,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
-import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
+import {
+  readBatch,
+  readLease,
+  readLeaseCommand,
+  writeBatch,
+  writeLease,
+  writeLeaseCommand,
+} from './collections/codec.ts';
 import { readAttestation, readConsent, writeAttestation, writeConsent } from './era-codec.ts';
 import { readEventNote, writeEventNote } from './event-codec.ts';
 import { readRunReport, writeRunReport } from './history/codec.ts';
@@ -71,6 +79,7 @@ const REFUSAL_CODES: readonly OwnershipRefusal[] = [
   'notFenced',
   'notVouched',
   'otherRevision',
+  'leaseLost',
 ];
 
 /** The roles that a host can have in consensus. A role's index is its encoded byte. */
@@ -80,6 +89,8 @@ const OWNERSHIP_ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK_ANSWER_BYTE = 255;
 /** In place of a command's type: a note follows, and then the command. */
 const NOTE_BYTE = 254;
+/** Likewise for a lease, after any note. It also precedes the migration of a VM that has one. */
+const GUARD_BYTE = 253;
 /** Appended to a `prepare` command if the migration copies disks, from data format 3 on. */
 const COPIES_DISKS_FLAG_BYTE = 1;
 const STAYS_STOPPED_FLAG_BYTE = 1;
@@ -87,6 +98,7 @@ const STAYS_STOPPED_FLAG_BYTE = 1;
 export function encodeCommand(command: OwnershipCommand): Uint8Array {
   const writer = new ByteWriter();
   if (command.event) writeEventNote(writer.byte(NOTE_BYTE), command.event);
+  if (command.ifHeld) writeLease(writer.byte(GUARD_BYTE), command.ifHeld);
   writer.byte(COMMAND_TYPES.indexOf(command.type));
   switch (command.type) {
     case 'register':
@@ -158,9 +170,11 @@ export function decodeCommand(bytes: Uint8Array): OwnershipCommand | null {
   const reader = new ByteReader(bytes);
   const firstByte = reader.byte();
   const note = firstByte === NOTE_BYTE ? readEventNote(reader) : null;
-  const command = readCommand(note ? reader.byte() : firstByte, reader);
+  const nextByte = note ? reader.byte() : firstByte;
+  const ifHeld = nextByte === GUARD_BYTE ? readLease(reader) : null;
+  const command = readCommand(ifHeld ? reader.byte() : nextByte, reader);
   if (command === null || !reader.isWhole) return null;
-  return note ? { ...command, event: note } : command;
+  return { ...command, ...(note && { event: note }), ...(ifHeld && { ifHeld }) };
 }
 
 function readCommand(typeByte: number, reader: ByteReader): OwnershipCommand | null {
@@ -276,7 +290,8 @@ export function writeVmOwnership(
   writer.name(vm).name(owner).number(epoch).byte(OWNERSHIP_ORIGINS.indexOf(by.type));
   if (by.type === 'migrated') writer.name(by.migrationId).name(by.from);
   if (by.type === 'claimed') writer.name(by.operator).name(by.from);
-  writer.byte(migration === null ? 0 : 1);
+  if (migration?.ifHeld) writeLease(writer.byte(GUARD_BYTE), migration.ifHeld);
+  else writer.byte(migration === null ? 0 : 1);
   if (migration !== null) writer.name(migration.migrationId).name(migration.to);
 }
 
@@ -286,8 +301,16 @@ export function readVmOwnership(reader: ByteReader): VmOwnership {
     owner: reader.name(),
     epoch: reader.number(),
     by: readOwnershipOrigin(reader),
-    migration: reader.optional(() => ({ migrationId: reader.name(), to: reader.name() })),
+    migration: readPreparedMigration(reader),
   };
+}
+
+function readPreparedMigration(reader: ByteReader): PreparedMigration | null {
+  const mark = reader.byte();
+  if (mark === 0) return null;
+  if (mark !== 1 && mark !== GUARD_BYTE) return reader.markMalformed(null);
+  const guard = mark === GUARD_BYTE && { ifHeld: readLease(reader) };
+  return { migrationId: reader.name(), to: reader.name(), ...guard };
 }
 
 function readOwnershipOrigin(reader: ByteReader): OwnershipOrigin {

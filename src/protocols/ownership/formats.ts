@@ -39,6 +39,8 @@ export interface DataFormat {
   readonly hasEvents: boolean;
   /** A VM may register and migrate while it stays stopped. */
   readonly movesStoppedVms: boolean;
+  /** Any command may depend on a lease of the embedder's elections. */
+  readonly hasGuards: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
@@ -58,6 +60,7 @@ export const FORMAT_2: DataFormat = {
   hasHostLeases: false,
   hasEvents: false,
   movesStoppedVms: false,
+  hasGuards: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -100,6 +103,7 @@ export const FORMAT_6: DataFormat = {
   hasHostLeases: true,
   hasEvents: true,
   movesStoppedVms: true,
+  hasGuards: true,
 };
 
 export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];

@@ -16,6 +16,7 @@ import type { Application } from '../consensus/application.ts';
 import { decodeCommand, encodeAnswer } from './codec.ts';
 import type { EventRecorder } from './event-recorder.ts';
 import { FORMAT_5 } from './formats.ts';
+import { isRefusedByGuard } from './guards.ts';
 import { applyVmCommand, type VmCommand } from './rules.ts';
 import { readSnapshot, writeSnapshot } from './snapshot.ts';
 import { ReplicatedState, type StateOptions } from './state.ts';
@@ -55,6 +56,8 @@ export class OwnershipMachine extends ReplicatedState implements Application {
       this.#applyFormatUpgrade(command.identity);
     if (!this.supportsCommand(command)) return refusalAnswer('unknownVm');
     if (!eraAcceptsCommands) return refusalAnswer('eraOver');
+    if (isRefusedByGuard(command, this))
+      return { ok: false, code: 'leaseLost', vm: 'vm' in command ? this.get(command.vm) : null };
     if (isHostCommand(command)) return this.#applyToHosts(command);
     if (hostsNamedBy(command).some((host) => !this.hosts.has(host)))
       return refusalAnswer('unknownHost');

@@ -104,14 +104,15 @@ function unregister(
 
 function prepare(record: VmRecord, command: Command<'prepare'>): CommandResult {
   const { state } = record;
-  const { epoch, migrationId, from, to } = command;
+  const { epoch, migrationId, from, to, ifHeld } = command;
   if (isMigrationDecided(record, migrationId)) return refused('migrationDecided');
   if (state.owner !== from) return refused('otherOwner');
   if (state.epoch !== epoch) return refused('otherEpoch');
   if (from === to) return refused('sameHost');
   const { migration } = state;
   if (migration === null) {
-    return accepted({ ...record, state: { ...state, migration: { migrationId, to } } });
+    const prepared = { migrationId, to, ...(ifHeld && { ifHeld }) };
+    return accepted({ ...record, state: { ...state, migration: prepared } });
   }
   const isSameMigration = migration.migrationId === migrationId && migration.to === to;
   return isSameMigration ? accepted(record) : refused('migrationPrepared');

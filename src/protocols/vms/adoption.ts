@@ -4,7 +4,9 @@
  * again after that, and after the embedder's `prepare`. If the start fails, the VM is unregistered
  * once its process is gone.
  */
+
 import type { GuestReference } from '../../ports/hypervisor.ts';
+import type { Lease } from '../../ports/lease.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -14,6 +16,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, outcomeOf, succeeded } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import type { StartVerdict, VmStartRecord } from '../ownership/custody.ts';
+import { leaseLostError } from '../ownership/guards.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { adoptionPlan, refusalToStartProcess, type StartPlan } from './boot.ts';
 import type { HostKnowledge } from './procedure.ts';
@@ -160,6 +163,10 @@ export class Adopt {
     return this.#plan?.type === 'stayStopped';
   }
 
+  get #lease(): Lease | undefined {
+    return this.#plan?.type === 'boot' ? this.#plan.ifHeld : undefined;
+  }
+
   #prepare(): Effects {
     // Not earlier, or a host that is catching up with the log would take an old drain for a new one.
     this.#plan ??= adoptionPlan(this.#adoptedVm.name, this.#knowledge);
@@ -207,12 +214,18 @@ export class Adopt {
     const host = this.#knowledge.self;
     const command = { type: 'register', vm: this.#adoptedVm.name, host } as const;
     const flag = this.#staysStopped && ({ staysStopped: true } as const);
-    return this.#enter('registering', { type: 'propose', command: { ...command, ...flag } });
+    const guard = this.#lease && { ifHeld: this.#lease };
+    return this.#enter('registering', {
+      type: 'propose',
+      command: { ...command, ...flag, ...guard },
+    });
   }
 
   #onRegistered(answered: Outcome<OwnershipAnswer>): Effects {
     const { name: vm, adoptsProcess } = this.#adoptedVm;
     const host = this.#knowledge.self;
+    if (this.#lease && answered.ok && !answered.value.ok && answered.value.code === 'leaseLost')
+      return this.#onLeaseLost(this.#lease, answered.value.vm);
     const entry = registeredOwnershipOf(vm, host, answered);
     if (!entry.ok) return this.#finish(entry);
     const verdict = this.#startVerdictFor(entry.value);
@@ -226,6 +239,15 @@ export class Adopt {
       return this.#finish(failed(mayStillRunError(vm, host)));
     this.#hasRetriedRegistration = true;
     return this.#renew(this.#epoch);
+  }
+
+  /** The log may have refused only a retry of the registration, and accepted the first attempt. */
+  #onLeaseLost(lease: Lease, entry: VmOwnership | null): Effects {
+    if (entry?.owner === this.#knowledge.self && entry.by.type === 'registered') {
+      this.#epoch = entry.epoch;
+      this.#isKnownOff = this.#startVerdictFor(entry) === 'start';
+    }
+    return this.#rollBackAndFail(leaseLostError(`start "${this.#adoptedVm.name}"`, lease));
   }
 
   #renew(epoch: number): Effects {

@@ -1,6 +1,6 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
 
-import type { VmSpec } from '../../ports/vms.ts';
+import type { DefineOptions, VmSpec } from '../../ports/vms.ts';
 import { formatPendingError } from '../ownership/upgrade.ts';
 import { managedByLibvirtError, undefinedVmError } from './errors.ts';
 import {
@@ -23,17 +23,24 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class Define extends Procedure<Phase, void> {
   readonly #spec: VmSpec | null;
-  readonly #autostart: boolean;
+  readonly #options: DefineOptions;
 
   /** `spec` is the VM's new definition; null removes the definition. */
-  constructor(vm: string, spec: VmSpec | null, knowledge: HostKnowledge, autostart = false) {
+  constructor(
+    vm: string,
+    spec: VmSpec | null,
+    knowledge: HostKnowledge,
+    options: DefineOptions = {},
+  ) {
     super(vm, knowledge, TRANSITIONS);
     this.#spec = spec;
-    this.#autostart = autostart;
+    this.#options = options;
   }
 
   protected advance(phase: Phase | 'new'): VmEffects<void> {
     const { vm, knowledge } = this;
+    const { autostart, ifHeld } = this.#options;
+    const guard = ifHeld && { ifHeld };
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
@@ -45,9 +52,9 @@ export class Define extends Procedure<Phase, void> {
           return this.fail(managedByLibvirtError(vm));
         // libvirt may still have the domain, also on a host that is down.
         if (uuid !== undefined && phase === 'catchingUp' && trustsPeers(knowledge))
-          return this.enter('exempting', { type: 'exemptDomain', uuid, name: vm });
-        const put = { type: 'putDefinition', spec: this.#spec } as const;
-        if (!this.#autostart) return this.enter('writing', put);
+          return this.enter('exempting', { type: 'exemptDomain', uuid, name: vm, ...guard });
+        const put = { type: 'putDefinition', spec: this.#spec, ...guard } as const;
+        if (!autostart) return this.enter('writing', put);
         const { format, upgrade } = knowledge.log();
         // Autostart acts on the history of a VM.
         return format.hasHistories

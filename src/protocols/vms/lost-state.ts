@@ -1,12 +1,13 @@
 /** A VM's TPM state, UEFI variables and saved memory cannot be recreated. Only an operator gives them up. */
+import type { Guarded } from '../../ports/lease.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 
 const CONSENT_FLAG = '--state-is-lost';
 
-/** What an operator allows for one start. */
-export interface BootConsent {
+/** What an operator allows for one start, and for how long. */
+export interface BootConsent extends Guarded {
   readonly stateIsLost?: boolean | undefined;
 }
 

@@ -7,6 +7,7 @@
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
+import type { Guarded } from '../../ports/lease.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { RunEnd } from '../../ports/ownership/wanted.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
@@ -90,7 +91,7 @@ export interface VmPlacementNeeds {
   readonly home?: string | null;
 }
 
-interface RequestEpochGuard {
+interface StopConditions extends Guarded {
   /**
    * The VM's ownership epoch when the operator gave the command, so that a delayed request cannot
    * affect a later run of the VM.
@@ -116,6 +117,18 @@ export interface FindWritersRequest {
   readonly wantsRefusal?: boolean | undefined;
 }
 
+export const MIGRATION_VERBS = ['check', 'begin', 'follow', 'cutover', 'cancel'] as const;
+
+/** A program's call about the migration of a VM that is on the receiver. */
+export interface MigrationRequest {
+  readonly type: 'migration';
+  readonly verb: (typeof MIGRATION_VERBS)[number];
+  readonly vm: string;
+  readonly migrationId: string;
+  /** The options, with any lease. Empty unless the verb is `check` or `begin`. */
+  readonly optionsJson: string;
+}
+
 /** A request from one host to another, as sent over the link. */
 export type VmRequest =
   /**
@@ -127,7 +140,7 @@ export type VmRequest =
    * Asks the receiver to give up its ownership of a VM. An operator has asserted that the VM does
    * not run there, so the receiver complies even if it cannot confirm that.
    */
-  | ({ readonly type: 'alreadyOff'; readonly vm: string } & RequestEpochGuard)
+  | ({ readonly type: 'alreadyOff'; readonly vm: string } & StopConditions)
   | ({ readonly type: 'start'; readonly vm: string } & BootConsent)
   | { readonly type: 'resume'; readonly vm: string; readonly epoch: number }
   /** Like `start`, but only while the log says that the VM should run. */
@@ -157,7 +170,7 @@ export type VmRequest =
    */
   /** `heir` is the failover target, under the name that 0.3.0 reads. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
-  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & RequestEpochGuard);
+  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & StopConditions);
 
 /**
  * Proof that the run of a VM that `owner` had under `epoch` has stopped: a fencing command powered
@@ -175,7 +188,7 @@ export interface FenceProof {
   readonly bootCount?: number | undefined;
 }
 
-export interface BootAction {
+export interface BootAction extends Guarded {
   readonly type: 'boot';
   readonly spec: StoredSpec;
   /**
@@ -218,7 +231,11 @@ export type VmAction =
    * `timeout` ends the watch.
    */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
-  | { readonly type: 'putDefinition'; readonly spec: VmSpec | null; readonly autostart?: true }
+  | ({
+      readonly type: 'putDefinition';
+      readonly spec: VmSpec | null;
+      readonly autostart?: true;
+    } & Guarded)
   | { readonly type: 'putProtection'; readonly isWanted: boolean }
   /** Durably records on this host that an operator has stopped the VM. */
   | { readonly type: 'recordStop'; readonly epoch: number }

@@ -7,10 +7,12 @@ import { bootAction } from './boot.ts';
 import { GuardDomain } from './domains/guard.ts';
 import { ReconcileDomain } from './domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from './errors.ts';
+import { GuardedStop } from './guarded-stop.ts';
 import { type BootConsent, withConsent } from './lost-state.ts';
 import {
   type FindWritersRequest,
   type HostKnowledge,
+  type MigrationRequest,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -28,7 +30,7 @@ import { AttestFencing, DropHeldCopies, FenceForPeer, Takeover } from './takeove
  * request may be served.
  */
 export function untrustedPeerRefusal(
-  { type, vm }: VmRequest | FindWritersRequest,
+  { type, vm }: VmRequest | FindWritersRequest | MigrationRequest,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   const isVerifiedLocally =
@@ -69,8 +71,11 @@ export function procedureFor(
     case 'dropCopies':
       return new DropHeldCopies(request.vm, knowledge);
     case 'stop':
-    case 'giveUp':
     case 'alreadyOff':
+      return request.ifHeld
+        ? new GuardedStop(request, knowledge)
+        : new VmShutdown(request, knowledge);
+    case 'giveUp':
       return new VmShutdown(request, knowledge);
   }
 }
@@ -105,6 +110,7 @@ class Boot extends Procedure<BootPhase, void> {
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('booting', {
           ...bootAction(this.vm, withConsent(spec.value, this.#consent), this.knowledge),
+          ...(this.#consent.ifHeld && { ifHeld: this.#consent.ifHeld }),
           isCancellableByStop: wouldStopChangeState(this.vm, this.knowledge),
         });
       }

@@ -158,11 +158,11 @@ export class Stop extends Procedure<Phase, VmPlace> {
 
   #sendStopRequest(): VmEffects<VmPlace> {
     const { vm } = this;
-    const { force = false, alreadyOff } = this.#options;
-    const epoch = this.#epoch;
+    const { force = false, alreadyOff, ifHeld } = this.#options;
+    const conditions = { epoch: this.#epoch, ...(ifHeld && { ifHeld }) };
     const request: VmRequest = alreadyOff
-      ? { type: 'alreadyOff', vm, epoch }
-      : { type: 'stop', vm, force, epoch };
+      ? { type: 'alreadyOff', vm, ...conditions }
+      : { type: 'stop', vm, force, ...conditions };
     const host = this.#hasVmEndedOnAbsentOwner ? this.knowledge.self : this.#ownerHost;
     return this.enter('stopping', { type: 'ask', host, request });
   }

@@ -57,7 +57,7 @@ export function followAll(cluster: TestCluster): [Follower, Follower, Follower] 
 }
 
 /** A real guest outlives its node, so every case ends its own. */
-function withVm(run: EmbedderCase['run']): EmbedderCase['run'] {
+export function withVm(run: EmbedderCase['run']): EmbedderCase['run'] {
   return async (cluster) => {
     try {
       await run(cluster);

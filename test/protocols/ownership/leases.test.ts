@@ -3,15 +3,19 @@ import { test } from 'node:test';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { encodeIntroduction } from '../../../src/actors/consensus/cluster-wire.ts';
 import { PeerAdmission } from '../../../src/actors/consensus/peer-admission.ts';
+import type { Lease } from '../../../src/ports/lease.ts';
 import {
   type BatchCommand,
   LEASE_LIMITS,
   type LeaseChange,
   type LeaseCommand,
-  type LeaseId,
 } from '../../../src/ports/ownership/collections.ts';
-import type { EngineName } from '../../../src/ports/ownership/types.ts';
-import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import type { EngineName, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
+import {
+  decodeAnswer,
+  decodeCommand,
+  encodeCommand,
+} from '../../../src/protocols/ownership/codec.ts';
 import { FORMAT_5 } from '../../../src/protocols/ownership/formats.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import {
@@ -38,14 +42,14 @@ function takeOver(machine: OwnershipMachine, host: string, name = 'job'): LeaseC
   return command(machine, host, { type: 'acquire', name, ttlMs: 1000, ifRevision });
 }
 
-function acquire(machine: OwnershipMachine, host: string, name = 'job'): LeaseId {
+function acquire(machine: OwnershipMachine, host: string, name = 'job'): Lease {
   machine.execute(encodeCommand(takeOver(machine, host, name)));
   assert.equal(machine.leases.holderOf(name), host);
   const token = machine.leases.get(name)?.token ?? 0;
   return { name, token, cluster: machine.upgrade.identity ?? '' };
 }
 
-function guarded(ifHeld: LeaseId, ifRevision: number | null = null): BatchCommand {
+function guarded(ifHeld: Lease, ifRevision: number | null = null): BatchCommand {
   sequence += 1;
   const writes = [
     { key: 'k', text: `${sequence}`, ifRevision, ifHeld },
@@ -54,7 +58,7 @@ function guarded(ifHeld: LeaseId, ifRevision: number | null = null): BatchComman
   return { type: 'batch', host: 'd', bootCount: 1, sequence, writes };
 }
 
-function write(machine: OwnershipMachine, lease: LeaseId, ifRevision?: number): string | undefined {
+function write(machine: OwnershipMachine, lease: Lease, ifRevision?: number): string | undefined {
   const [batch, before] = [guarded(lease, ifRevision), machine.collections.byKey.get('k')];
   machine.execute(encodeCommand(batch));
   const [result, neighbour] = machine.collections.resultsOf('d', batch) ?? [];
@@ -272,4 +276,42 @@ test('the number of leases is limited, and revoking one frees a slot', () => {
   assert.ok(machine.leases.hasCapacityFor('job'));
   acquire(machine, 'c');
   assert.equal(machine.leases.get('0'), null);
+});
+
+test('any command may carry a lease from format 6 on, and a retry keeps its answer', () => {
+  const { machine } = inFormat4();
+  const run = (each: OwnershipCommand): string => {
+    const answer = decodeAnswer(machine.execute(encodeCommand(each)));
+    return answer?.ok ? 'ok' : `${answer?.code}`;
+  };
+  assert.equal(run({ type: 'barrier', host: 'a', ifHeld: acquire(machine, 'a') }), 'unknownVm');
+  for (const { host } of machine.hosts.list()) begin(machine, host);
+  run({ type: 'upgrade', host: 'a', identity: RECOVERY.identity });
+  const ifHeld = acquire(machine, 'a');
+  const define = {
+    type: 'put',
+    host: 'a',
+    key: 'vm/web',
+    revision: 0,
+    text: '{}',
+    ifHeld,
+  } as const;
+  assert.equal(run(define), 'ok');
+  assert.equal(run({ type: 'register', vm: 'web', host: 'a', ifHeld, event: { atMs: 1 } }), 'ok');
+  const migration = { vm: 'web', epoch: machine.get('web')?.epoch ?? 0, migrationId: 'm' };
+  const prepare = { type: 'prepare', ...migration, from: 'a', to: 'b', ifHeld } as const;
+  assert.equal(run(prepare), 'ok');
+
+  acquire(machine, 'b');
+  machine.restore(machine.encode());
+  assert.deepEqual([define, prepare].map(run), ['ok', 'ok']);
+  const late: OwnershipCommand[] = [
+    { ...define, text: null },
+    { type: 'register', vm: 'db', host: 'a', ifHeld },
+    { type: 'ended', ...migration, host: 'a', ending: 'stopped', bootId: null, ifHeld },
+    { type: 'commit', ...migration, host: 'b' },
+  ];
+  assert.deepEqual(new Set(late.map(run)), new Set(['leaseLost']));
+  assert.equal(run({ type: 'abort', ...migration, host: 'b', reason: '' }), 'ok');
+  assert.equal(run({ ...prepare, migrationId: 'n' }), 'leaseLost');
 });

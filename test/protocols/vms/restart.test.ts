@@ -271,7 +271,7 @@ test('the log accepts desired states only once every host supports data format 4
 });
 
 test('autostart is refused until the cluster keeps the histories of VMs', () => {
-  const define = new Define('x', SPEC, new Scene().known, true);
+  const define = new Define('x', SPEC, new Scene().known, { autostart: true });
   define.step(BEGIN);
   assert.equal(shown(define.step(DONE)), 'ERR_DWCP_UNSUPPORTED');
 });

@@ -3,11 +3,10 @@ import { z } from 'zod';
 import type { CallOptions, Lease } from '../../../api.ts';
 import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { fitsIntoBatch } from '../../../protocols/ownership/collections/call-queue.ts';
-import { isClusterId } from '../../../protocols/ownership/upgrade.ts';
 import { isNodeId } from '../../../util/input/name.ts';
 import { callable, described } from '../../../util/input/schemas.ts';
 import { validateInput } from '../../../util/input/validate.ts';
-import { CALL_OPTIONS, validateCallOptions } from '../call-options.ts';
+import { CALL_OPTIONS, GUARD_OPTIONS, validateCallOptions } from '../call-options.ts';
 import { PreparedWrite } from './calls.ts';
 import { transactionTooLargeError } from './errors.ts';
 
@@ -28,14 +27,6 @@ const parseFunction = described('a function that returns the value or throws', c
 const revision = z.int("a document's revision, or 0 if the document must not exist").min(0);
 
 const prefix = z.string('the beginning of the names').default('');
-
-const GUARD_OPTIONS = {
-  ifHeld: described(
-    'the lease that node.elect passed to its callback, or a copy of it',
-    z.object({ name: collectionName, token: revision, cluster: z.string().refine(isClusterId) }),
-  ).optional(),
-  ...CALL_OPTIONS,
-};
 
 /** These are strict, because a misspelt condition would silently make the write unconditional. */
 const conditionSchema = z.strictObject({ ifRevision: revision.optional() });

@@ -1,10 +1,10 @@
 /** Turns reads and writes of documents into calls of the proposer, and their results into promises. */
 import type { CallOptions, Lease, Write } from '../../../api.ts';
-import type { DocumentWrite, LeaseId, WriteResult } from '../../../ports/ownership/collections.ts';
+import type { DocumentWrite, WriteResult } from '../../../ports/ownership/collections.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { PendingCalls } from '../../../util/pending-calls.ts';
-import { isLeaseKnownLost } from '../elections/term.ts';
-import { leaseLostError, queueFullError, timeoutError, writeErrorOf } from './errors.ts';
+import { copyLeaseOrThrow } from '../elections/term.ts';
+import { queueFullError, timeoutError, writeErrorOf } from './errors.ts';
 import type { DocumentCall, DocumentProposer } from './proposer.ts';
 
 /** What `Documents.write` returns. */
@@ -45,7 +45,7 @@ export class DocumentCalls {
   ): Promise<number> {
     const what =
       prepared.length === 1 ? `${prepared[0]?.what}` : `commit ${prepared.length} writes`;
-    const guard = ifHeld && { ifHeld: copyLeaseIdOrThrow(what, ifHeld) };
+    const guard = ifHeld && { ifHeld: copyLeaseOrThrow(what, ifHeld) };
     const writes = prepared.map(({ change }, index) => ({
       ...change,
       ...(index === 0 ? guard : { joinsPrevious: true as const }),
@@ -83,10 +83,4 @@ export class DocumentCalls {
       throw timeoutError(what, proposer.obstacle() ?? error.message, writes.length > 0);
     }
   }
-}
-
-/** Copies the lease, which the caller could change while the write waits. */
-function copyLeaseIdOrThrow(what: string, lease: Lease): LeaseId {
-  if (isLeaseKnownLost(lease)) throw leaseLostError(what, lease);
-  return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }

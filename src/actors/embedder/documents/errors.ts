@@ -1,15 +1,16 @@
 /** The errors of `node.documents`. `what` names the call, such as `write the document "a" of "b"`. */
 
+import type { Lease } from '../../../ports/lease.ts';
 import {
   COLLECTION_LIMITS,
   type DocumentWrite,
-  type LeaseId,
   type WriteResult,
 } from '../../../ports/ownership/collections.ts';
 import {
   BATCH_BYTES_MAX,
   CALL_QUEUE_LIMITS,
 } from '../../../protocols/ownership/collections/call-queue.ts';
+import { leaseLostError } from '../../../protocols/ownership/guards.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 
@@ -30,7 +31,7 @@ export function writeErrorOf(
       });
     }
     case 'leaseLost':
-      return leaseLostError(what, ifHeld as LeaseId);
+      return leaseLostError(what, ifHeld as Lease);
     case 'full': {
       const { documents, totalBytes } = COLLECTION_LIMITS;
       const why = `all collections together may hold ${documents} documents and ${formatBytes(totalBytes)}`;
@@ -52,13 +53,6 @@ export function writeErrorOf(
       });
     }
   }
-}
-
-export function leaseLostError(what: string, { name, token }: LeaseId): DwcpError {
-  const why = `the lease "${name}" with token ${token} is lost`;
-  return new DwcpError('ERR_DWCP_LEASE_LOST', `cannot ${what}: ${why}`, {
-    hint: 'Do not repeat the write. Leave the work to the next holder.',
-  });
 }
 
 export function queueFullError(what: string): DwcpError {

@@ -1,6 +1,8 @@
 /** The signal and the lease of one term, and the errors that its end causes. */
+
 import type { Lease, Term } from '../../../api.ts';
 import type { TermEndReason } from '../../../protocols/elections/candidacy.ts';
+import { leaseLostError } from '../../../protocols/ownership/guards.ts';
 import { DwcpError, type ErrorCode, isAbortError } from '../../../util/errors.ts';
 
 const TERM_END_REASONS: Readonly<Record<TermEndReason, string>> = {
@@ -41,9 +43,13 @@ export function createTerm(lease: Lease, signal: AbortSignal, checkLease: () => 
   return { signal, lease: Object.freeze(lease) };
 }
 
-/** False for a copy of a lease, about which only the log can decide. */
-export function isLeaseKnownLost(lease: Lease): boolean {
-  return termSignalByLease.get(lease)?.aborted === true;
+/**
+ * Copies the lease, which the caller could change while the call waits. Throws if its term is known
+ * to have ended; about a copy, only the log can decide.
+ */
+export function copyLeaseOrThrow(what: string, lease: Lease): Lease {
+  if (termSignalByLease.get(lease)?.aborted) throw leaseLostError(what, lease);
+  return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }
 
 export function termEndedError(name: string, why: TermEndReason): DwcpError {

@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import type { ReportedDomain } from '../../../ports/domains.ts';
+import type { Guarded } from '../../../ports/lease.ts';
 import type { DomainExemption } from '../../../protocols/vms/domains/knowledge.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { printable } from '../../../util/printable.ts';
@@ -79,15 +80,22 @@ export class UnmanagedDomainDocuments {
   }
 
   /** At the limit the oldest goes, but not that of a released domain while there are others. */
-  putExemption(uuid: string, { name }: DomainExemption, done: Completion<void>): void {
+  putExemption(
+    uuid: string,
+    { name, ifHeld }: DomainExemption & Guarded,
+    done: Completion<void>,
+  ): void {
     const oldestFirst = [...this.#exemptions.all()].sort(([, a], [, b]) => a.serial - b.serial);
     const [evicted] = oldestFirst.find(([, each]) => each.name !== null) ?? oldestFirst[0] ?? [];
     if (evicted !== undefined && oldestFirst.length >= EXEMPTIONS_MAX)
       this.#exemptions.put(evicted, null, () => {});
     const serial = (oldestFirst.at(-1)?.[1].serial ?? 0) + 1;
     // Removing a definition is how an operator makes room in a full log.
-    this.#exemptions.put(uuid, { name, serial }, (put) =>
-      done(!put.ok && put.error.code === 'ERR_DWCP_LIMIT' ? succeeded(undefined) : put),
+    this.#exemptions.put(
+      uuid,
+      { name, serial },
+      (put) => done(!put.ok && put.error.code === 'ERR_DWCP_LIMIT' ? succeeded(undefined) : put),
+      { ifHeld },
     );
   }
 }

@@ -363,7 +363,7 @@ export class HostDomains {
       if (!put.ok || !isKnown) return done(put);
       this.#recordSharedDisks(vm, spec, done);
     };
-    definitions.put(vm, definition, written, isKnown ? 'upkeep' : 'operator');
+    definitions.put(vm, definition, written, { purpose: isKnown ? 'upkeep' : 'operator' });
   }
 
   #recordSharedDisks(vm: string, { uuid, sharedDisks }: DomainSpec, done: Completion<void>): void {

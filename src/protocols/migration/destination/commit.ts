@@ -11,6 +11,7 @@ import type {
   VmOwnership,
 } from '../../../ports/ownership/types.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { leaseLostError } from '../../ownership/guards.ts';
 import { isRefusal, protocolViolation } from '../errors.ts';
 import {
   type ArrivalRecord,
@@ -116,9 +117,13 @@ export function onArrivalRecordStored(state: DestinationState, outcome: Outcome<
   if (outcome.ok) return proposeCommit(state);
   // The write failed, but the record of the VM's arrival may still have reached the disk. It is
   // therefore deleted after the abort.
-  state.failure = outcome.error;
-  state.send({ type: 'migrationFailed', error: outcome.error });
-  proposeAbort(state, outcome.error.message);
+  failAfterArrival(state, outcome.error);
+}
+
+function failAfterArrival(state: DestinationState, error: DwcpError): void {
+  state.failure = error;
+  state.send({ type: 'migrationFailed', error });
+  proposeAbort(state, error.message);
 }
 
 function proposeCommit(state: DestinationState): void {
@@ -158,6 +163,10 @@ export function onCommitOrAbortApplied(
     return state.emit({ type: 'setTimer', id: 'propose', atUs });
   }
   const { vm } = outcome.value;
+  const lostLease =
+    !outcome.value.ok && outcome.value.code === 'leaseLost' && vm?.migration?.ifHeld;
+  if (lostLease)
+    return failAfterArrival(state, leaseLostError(`migrate "${state.guestName}"`, lostLease));
   if (isOwnedThroughThisMigration(state, vm) || isClaimedForThisHost(state, vm))
     return resumeCommittedVm(state, vm);
   const ownerText = vm === null ? 'nobody owns it' : `${vm.owner} owns it`;

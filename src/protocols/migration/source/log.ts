@@ -2,10 +2,11 @@
 
 import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership/types.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
+import { leaseLostError } from '../../ownership/guards.ts';
 import type { SourceState } from './state.ts';
 
 export function buildPrepareCommand(state: SourceState): OwnershipCommand {
-  const { parameters, self, to } = state.options;
+  const { parameters, self, to, asked } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
   const { guestKind, memoryBytes } = parameters;
   const event = guestKind === 'stopped' ? { detail: 'while stopped' } : { memoryBytes };
@@ -17,6 +18,7 @@ export function buildPrepareCommand(state: SourceState): OwnershipCommand {
     from: self,
     to,
     event,
+    ...(asked?.ifHeld && { ifHeld: asked.ifHeld }),
   } as const;
   // Hosts on the older log format cannot decode `copiesDisks`, so set it only if the cluster has
   // upgraded. `state.history` is null until that upgrade.
@@ -56,6 +58,8 @@ export function prepareRefusedError(
   { code, vm }: OwnershipAnswer & { ok: false },
 ): DwcpError {
   const { guestName } = state.options.parameters;
+  const lease = state.options.asked?.ifHeld;
+  if (code === 'leaseLost' && lease) return leaseLostError(`migrate "${guestName}"`, lease);
   if (code === 'migrationPrepared') {
     const otherMigrationId = vm?.migration?.migrationId ?? 'another migration';
     return new DwcpError(

@@ -5,6 +5,7 @@ import type {
   OutgoingMigration,
   RoundReport,
 } from '../../../ports/hypervisor.ts';
+import type { Guarded } from '../../../ports/lease.ts';
 import type { DigestKey, DigestRun, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
@@ -299,7 +300,7 @@ export interface SourceMigrationSpec {
   readonly to: string;
   readonly reference: FreezeRecord['reference'];
   /** The operator's options. Absent if the migration was restored frozen. */
-  readonly asked?: MigrateOptions;
+  readonly asked?: MigrateOptions & Guarded;
   /**
    * True if the agent restarted and found that its previous process had already frozen the VM for
    * switchover.

@@ -1,5 +1,6 @@
 /** The binary encoding of the embedder's documents and leases. It follows the conventions of `../codec.ts`. */
 
+import type { Lease } from '../../../ports/lease.ts';
 import {
   type BatchCommand,
   type BatchReceipt,
@@ -54,7 +55,7 @@ export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter 
   for (const write of batch.writes) {
     const { ifHeld } = write;
     writer.byte(marksOf(write));
-    if (ifHeld !== undefined) writer.name(ifHeld.name).number(ifHeld.token).name(ifHeld.cluster);
+    if (ifHeld !== undefined) writeLease(writer, ifHeld);
   }
   return writer;
 }
@@ -86,7 +87,7 @@ function readExtras(reader: ByteReader, write: DocumentWrite): DocumentWrite {
   if (!(marks & IS_GUARDED)) return joined;
   return {
     ...joined,
-    ifHeld: { name: reader.name(), token: reader.number(), cluster: reader.name() },
+    ifHeld: readLease(reader),
   };
 }
 
@@ -162,4 +163,12 @@ function writeOptionalText(writer: ByteWriter, text: string | null): ByteWriter 
 
 function readOptionalText(reader: ByteReader): string | null {
   return reader.optional(() => reader.document());
+}
+
+export function writeLease(writer: ByteWriter, { name, token, cluster }: Lease): void {
+  writer.name(name).number(token).name(cluster);
+}
+
+export function readLease(reader: ByteReader): Lease {
+  return { name: reader.name(), token: reader.number(), cluster: reader.name() };
 }

@@ -6,11 +6,11 @@
  * so none is used twice.
  */
 
+import type { Lease } from '../../../ports/lease.ts';
 import {
   LEASE_LIMITS,
   type LeaseChange,
   type LeaseCommand,
-  type LeaseId,
   type LeaseRecord,
   RECOVERY_REVISION_GAP,
 } from '../../../ports/ownership/collections.ts';
@@ -40,7 +40,7 @@ export class Leases {
     return this.get(name)?.host ?? null;
   }
 
-  isHeld({ name, token, cluster }: LeaseId): boolean {
+  isHeld({ name, token, cluster }: Lease): boolean {
     const lease = this.get(name);
     return lease?.token === token && lease.host !== null && cluster === this.#cluster.clusterId();
   }

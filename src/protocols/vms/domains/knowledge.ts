@@ -1,5 +1,7 @@
 /** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
+
 import type { DomainSpec, LocalDomain, ReportedDomain } from '../../../ports/domains.ts';
+import type { Guarded } from '../../../ports/lease.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 
@@ -39,7 +41,7 @@ export type DomainAction =
   /** Reads the domain from this host's libvirt. Answered by `domainRead`. */
   | { readonly type: 'readDomain' }
   | { readonly type: 'requireSettledDomain' }
-  | ({ readonly type: 'exemptDomain'; readonly uuid: string } & DomainExemption)
+  | ({ readonly type: 'exemptDomain'; readonly uuid: string } & DomainExemption & Guarded)
   | { readonly type: 'defineDomain'; readonly xml: string }
   | { readonly type: 'undefineDomain'; readonly spec: DomainSpec }
   | { readonly type: 'setAutostart'; readonly autostart: boolean }
