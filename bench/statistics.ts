@@ -1,13 +1,11 @@
 /** Statistics for benchmarks. They use medians, because one noisy run would dominate a mean. */
 import { assert } from '../src/util/assert.ts';
+import { median as medianOrNaN } from '../src/util/median.ts';
 import type { Floor, PeerResult, Summary, Target } from './document.ts';
 
 export function median(samples: readonly number[]): number {
   assert(samples.length > 0, 'a median needs a sample');
-  const sorted = samples.toSorted((a, b) => a - b);
-  const middle = sorted.length >> 1;
-  const upper = sorted[middle] ?? Number.NaN;
-  return sorted.length % 2 === 1 ? upper : ((sorted[middle - 1] ?? Number.NaN) + upper) / 2;
+  return medianOrNaN(samples);
 }
 
 /** Nearest rank: the smallest sample that at least `share` of all samples do not exceed. */

@@ -58,7 +58,7 @@ export function shapeLink({ a, b }: Pick<TwoHosts, 'a' | 'b'>, bitsPerSec: numbe
   for (const name of [a, b]) run('tc', ['-n', name, 'qdisc', 'replace', ...shape]);
 }
 
-function ip(...args: readonly string[]): void {
+export function ip(...args: readonly string[]): void {
   run('ip', args);
 }
 
@@ -76,7 +76,7 @@ function run(command: string, args: readonly string[]): void {
   } catch (cause) {
     const errorText = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${command} ${args.join(' ')}: ${errorText}`, {
-      hint: 'A shaped link needs root, network namespaces, and: apt-get install -y iproute2',
+      hint: "The benchmark's network needs root, network namespaces, and: apt-get install -y iproute2",
       cause,
     });
   }

@@ -2,25 +2,12 @@ import { checkDeterminism, type DeterminismReport } from '../determinism.ts';
 import { type Replay, recordReplay } from '../replay.ts';
 import type { Scenario } from '../world/scenario.ts';
 import { type SimulateOptions, type SimulationResult, simulate } from '../world/simulate.ts';
-import type { Violation } from '../world/violation.ts';
 
 /** One line of `dwcp sim run --json`. */
-export interface SeedReport {
-  readonly scenario: string;
-  readonly seed: number;
-  readonly ok: boolean;
-  readonly events: number;
-  readonly simulatedMs: number;
-  readonly wallMs: number;
-  readonly traceHash: string;
-  readonly faults: Readonly<Record<string, number>>;
-  readonly sometimes: Readonly<Record<string, number>>;
-  readonly errors: Readonly<Record<string, number>>;
-  readonly warnings: readonly string[];
-  readonly violation: Violation | null;
+export interface SeedReport
+  extends Omit<SimulationResult, 'configuration' | 'decisions' | 'fit' | 'history'> {
   /** The replay file, if the seed failed. */
   readonly replay: string | null;
-  readonly unrecoverable: string | null;
   /** Null unless the seed ran twice. */
   readonly deterministic: boolean | null;
   readonly difference: DeterminismReport['difference'];

@@ -6,6 +6,7 @@
 import type { Logger } from 'pino';
 import { Counter, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
+import { isUnfinished } from '../actors/view/view.ts';
 import type { DwcpNode } from '../api/node.ts';
 import type { MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
@@ -20,12 +21,6 @@ import { addByzantineFaultSeries } from './telemetry/trust.ts';
 import { vmProblemsOf } from './vm-problems.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
-const FINAL_PHASES: ReadonlySet<string> = new Set([
-  'completed',
-  'failed',
-  'cancelled',
-  'outcomeUnknown',
-]);
 const DOWNTIME_BUCKETS_SEC = [0.01, 0.03, 0.06, 0.1, 0.2, 0.345, 0.5, 1, 2, 5];
 /** How many finished migrations are remembered, to avoid counting one twice. */
 const COUNTED_MIGRATIONS_MAX = 10_000;
@@ -167,7 +162,7 @@ function addFlagSeries(registry: Registry, node: DwcpNode): void {
 }
 
 function addRunningMigrationSeries(registry: Registry, node: DwcpNode): void {
-  const runningMigrations = () => node.migrations().filter((each) => !FINAL_PHASES.has(each.phase));
+  const runningMigrations = () => node.migrations().filter(isRunning);
   gauge(registry, 'dwcp_migrations_running', 'Migrations in progress.', ['side'], (series) => {
     for (const side of ['source', 'destination']) {
       series.set({ side }, runningMigrations().filter((each) => each.side === side).length);
@@ -252,7 +247,7 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     } else if (event.type === 'peerUp' || event.type === 'peerDown') {
       linkChanges.inc({ peer: event.peer, change: event.type });
     } else if (event.type !== 'migration') return;
-    else if (FINAL_PHASES.has(event.status.phase)) {
+    else if (!isRunning(event.status)) {
       const { status } = event;
       const key = `${status.migrationId}/${status.side}/${status.phase}`;
       if (countedMigrationKeys.has(key)) return;
@@ -262,4 +257,8 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
       if (status.receipt !== null) downtimeHistogram.observe(status.receipt.stoppedMs / 1000);
     }
   });
+}
+
+function isRunning(status: MigrationStatus): boolean {
+  return isUnfinished(status) && status.phase !== 'outcomeUnknown';
 }

@@ -2,8 +2,7 @@
 import { launchAgent } from '../agent/lifecycle/launch.ts';
 import { ignoreWriteErrors, isJournalStream } from '../agent/log/destination.ts';
 import type { Library } from './library.ts';
-import type { JsonOption } from './output.ts';
-import { printResult } from './output.ts';
+import { type JsonOption, printResult } from './output.ts';
 
 /** Rejects with the reason for a failed start or a halt. A signal ends the process instead. */
 export function runInForeground(

@@ -4,10 +4,9 @@
  * This is not the measured link. Like real switches, the bridges learn the VM's new location from
  * the frames that the guest and QEMU send after the migration.
  */
-import { execFileSync } from 'node:child_process';
 import { withCleanUp } from '../../../src/lab/interruption.ts';
 import type { Wan } from '../../../src/lab/wan/wan.ts';
-import { DwcpError } from '../../../src/util/errors.ts';
+import { ip } from '../../migration/namespaces.ts';
 
 export interface GuestLan {
   /** A command prefix that runs the command on the client's host. */
@@ -67,16 +66,4 @@ function bridge(host: string, name: string): void {
 function join(host: string, port: string): void {
   ip('-n', host, 'link', 'set', 'dev', port, 'master', 'lan');
   ip('-n', host, 'link', 'set', 'dev', port, 'up');
-}
-
-export function ip(...args: readonly string[]): void {
-  try {
-    execFileSync('ip', args, { encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });
-  } catch (cause) {
-    const errorText = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `ip ${args.join(' ')}: ${errorText}`, {
-      hint: "A guest's network needs root, network namespaces, and: apt-get install -y iproute2",
-      cause,
-    });
-  }
 }

@@ -10,8 +10,7 @@ import { type Completion, outcomeOf, succeeded } from '../../../src/util/errors.
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { idOf, qemuSpecOf } from './definition.ts';
-import type { Client } from './domain.ts';
-import { refusal, SimDomain } from './domain.ts';
+import { type Client, refusal, SimDomain } from './domain.ts';
 import { SimHook } from './hook.ts';
 import { abandonJob, recoverJob } from './jobs.ts';
 

@@ -7,8 +7,7 @@ import {
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { isOver } from '../qemu/states.ts';
-import type { Client } from './domain.ts';
-import { type Job, notRunningError, refusal, type SimDomain } from './domain.ts';
+import { type Client, type Job, notRunningError, refusal, type SimDomain } from './domain.ts';
 import { abandonJob, setCapabilities, undo } from './jobs.ts';
 import type { SimLibvirtd } from './libvirtd.ts';
 

@@ -3,8 +3,7 @@
  * reports success without powering its host off.
  */
 
-import type { Fencing, PowerState } from '../../../src/ports/vms.ts';
-import { NO_FENCING } from '../../../src/ports/vms.ts';
+import { type Fencing, NO_FENCING, type PowerState } from '../../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { SimHost, World } from '../../world/world.ts';
 import type { Feature } from '../features.ts';

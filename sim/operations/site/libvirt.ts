@@ -3,8 +3,7 @@
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import type { SimAgents } from '../../agents/agents.ts';
 import { idOf } from '../../hypervisor/libvirt/definition.ts';
-import type { Client } from '../../hypervisor/libvirt/domain.ts';
-import { isIncoming } from '../../hypervisor/libvirt/domain.ts';
+import { type Client, isIncoming } from '../../hypervisor/libvirt/domain.ts';
 import { LibvirtMachine } from '../../hypervisor/libvirt/host.ts';
 import type { SimHost, World } from '../../world/world.ts';
 import type { Journal } from '../journal.ts';

@@ -16,8 +16,7 @@ import {
   type RunningNodeDependencies,
   type RunningNodeOptions,
 } from './running-node.ts';
-import type { SpawnedNode } from './spawn.ts';
-import { BASE_PROTOCOLS } from './spawn.ts';
+import { BASE_PROTOCOLS, type SpawnedNode } from './spawn.ts';
 
 export type AssemblyOptions = RunningNodeOptions & Pick<StartNodeOptions, 'actors'>;
 

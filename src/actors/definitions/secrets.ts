@@ -1,5 +1,6 @@
 /** Hides the secrets in a VM's definition before it is shown. In doubt, it hides too much. */
 
+import { optionNameOf } from '../../hypervisors/vmm/command-line.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 
 const HIDDEN = '(hidden)';
@@ -55,8 +56,4 @@ export function xmlWithoutSecrets(element: XmlElement, option = ''): XmlElement 
           xmlWithoutSecrets(child, optionNameOf(children[at - 1]?.attributes['value'])),
     ),
   };
-}
-
-function optionNameOf(arg = ''): string {
-  return arg.startsWith('-') ? arg.replace(/^--?/, '') : '';
 }

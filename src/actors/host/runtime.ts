@@ -1,7 +1,6 @@
 import type { Clock } from '../../ports/clock.ts';
 import { AssertionError, assert } from '../../util/assert.ts';
-import type { Waker } from './cell.ts';
-import { type AnyCell, Cell, type CellRuntime, cellOf } from './cell.ts';
+import { type AnyCell, Cell, type CellRuntime, cellOf, type Waker } from './cell.ts';
 import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions } from './system.ts';
 
 export interface RuntimeOptions {

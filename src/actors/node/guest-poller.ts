@@ -1,12 +1,12 @@
 /** Polls each managed VM several times a second while its state may have changed. */
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
-import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
+import { firstAlignedTickUs } from '../../util/aligned-ticks.ts';
+import { schedulePoll } from '../host/poll.ts';
 import type { NodeView } from '../view/view.ts';
 import type { VmRunReporter } from './custody/run-reports.ts';
 import type { FaultWatch } from './fault-watch.ts';
-import type { GuestState } from './managed-guest.ts';
-import { isStatusCurrent, type ManagedGuest } from './managed-guest.ts';
+import { type GuestState, isStatusCurrent, type ManagedGuest } from './managed-guest.ts';
 import type { NodeContext } from './messages.ts';
 
 export const POLL_INTERVAL_US = 200_000;
@@ -55,9 +55,7 @@ export class GuestPoller {
   }
 
   pollLater(context: NodeContext): void {
-    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), {
-      type: 'poll',
-    });
+    schedulePoll(context, POLL_INTERVAL_US);
   }
 
   /** Polls a VM that was migrated here, once it has had its head start. */

@@ -28,8 +28,7 @@ import type { VmEndReports } from './custody/end-reports.ts';
 import { migratedAwayFault } from './custody/migrated-away.ts';
 import { decodeOffRecords, type StoredOffRecord, storeOffRecord } from './custody/off-records.ts';
 import type { FoundGuest, UnresponsiveGuest } from './messages.ts';
-import type { Hypervisors } from './search.ts';
-import { findGuest, findUsableArrivedGuest } from './search.ts';
+import { findGuest, findUsableArrivedGuest, type Hypervisors } from './search.ts';
 
 export interface RecoveredNodeState {
   readonly guests: readonly RecoveredGuest[];

@@ -11,7 +11,7 @@ import {
 } from '../../protocols/forecast/link-forecast.ts';
 import { PathMeter } from '../../protocols/link/path-meter.ts';
 import type { LinkSampleStore } from '../../system/link-samples.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
+import { schedulePoll } from '../host/poll.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 
@@ -90,9 +90,7 @@ export function forecastActor(
   forecasts: LinkForecasts,
 ): SpawnOptions<LinkForecasts, SampleMessage> {
   const scheduleSample = (context: ActorContext<SampleMessage>): void =>
-    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), LINK_SAMPLE_INTERVAL_US), {
-      type: 'poll',
-    });
+    schedulePoll(context, LINK_SAMPLE_INTERVAL_US);
   return {
     name: 'forecast',
     mailboxLimit: 1,

@@ -24,8 +24,7 @@ import { mismatchErrorOf } from '../migration/comparison.ts';
 import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { KnownCause } from '../view/causes.ts';
-import type { NodeView } from '../view/view.ts';
-import { toProblem } from '../view/view.ts';
+import { type NodeView, toProblem } from '../view/view.ts';
 
 export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;
 

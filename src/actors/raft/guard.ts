@@ -4,6 +4,7 @@
  * leader in our term.
  */
 import type { Message } from '../../protocols/raft/data.ts';
+import { isFromLeader } from '../../protocols/raft/receive.ts';
 import type { Persist, Restored } from '../../protocols/raft/types.ts';
 
 export class MessagePlausibilityGuard {
@@ -57,19 +58,4 @@ export class MessagePlausibilityGuard {
       return `entry ${ackedIndex}, which is not in the leader's log`;
     return null;
   }
-}
-
-type LeaderMessage = Extract<
-  Message,
-  { readonly type: 'appendRequest' | 'heartbeat' | 'snapshotOffer' | 'snapshotChunk' }
->;
-
-function isFromLeader(message: Message): message is LeaderMessage {
-  const { type } = message;
-  return (
-    type === 'appendRequest' ||
-    type === 'heartbeat' ||
-    type === 'snapshotOffer' ||
-    type === 'snapshotChunk'
-  );
 }

@@ -4,8 +4,7 @@
  * their numbers too. A number is never reused for another host.
  */
 import type { dwcp } from '#wire';
-import type { HostTable } from '../../protocols/ownership/hosts.ts';
-import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
+import { type HostTable, initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import { replicaActorPath } from './wire.ts';
 
 const REPORTED_HOSTS_MAX = 1024;

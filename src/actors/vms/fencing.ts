@@ -9,8 +9,8 @@ import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-que
 import type { HostFencer, HostFencerInput } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
 import type { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
+import { schedulePoll } from '../host/poll.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
@@ -73,7 +73,7 @@ class FencingActor {
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
     this.#failoverQueue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
-    schedulePoll(context);
+    schedulePoll(context, POLL_INTERVAL_US);
   }
 
   receive(message: FencingMessage, context: Context): void {
@@ -82,7 +82,7 @@ class FencingActor {
       case 'prove':
         return this.#stepFencer({ ...message, nowUs }, context);
       case 'poll':
-        schedulePoll(context);
+        schedulePoll(context, POLL_INTERVAL_US);
         this.#stepFencer({ type: 'poll', nowUs }, context);
         this.#dependencies.leaseExpiry.poll(nowUs);
         return this.#beginDueFailovers(context);
@@ -169,8 +169,4 @@ class FencingActor {
 
 function scheduleCommandPoll(context: Context): void {
   context.setTimer('watch', context.nowUs() + COMMAND_POLL_INTERVAL_US, { type: 'watchCommands' });
-}
-
-function schedulePoll(context: Context): void {
-  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
 }

@@ -10,9 +10,9 @@ import {
   LeaseHolder,
 } from '../../protocols/vms/protection/holder.ts';
 import type { LocalVm } from '../../protocols/vms/protection/leased-vms.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
+import { schedulePoll } from '../host/poll.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
@@ -111,7 +111,7 @@ class LeaseActor {
     const intervalUs = this.#holder.isIdle
       ? IDLE_POLL_INTERVAL_US
       : Math.min(POLL_INTERVAL_MAX_US, Math.round(leaseUs / POLLS_PER_LEASE));
-    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), intervalUs), { type: 'poll' });
+    schedulePoll(context, intervalUs);
   }
 
   /** A guard that is just being restarted refuses for a moment. */

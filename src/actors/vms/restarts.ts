@@ -16,9 +16,9 @@ import { type ArrivalFacts, missedRunReport } from '../../protocols/vms/restart/
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { isStopping } from '../../protocols/vms/restart/wanted.ts';
 import { Start } from '../../protocols/vms/start.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { ClusterEvents } from '../events/cluster-events.ts';
+import { schedulePoll } from '../host/poll.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { EndReport, VmEndReports } from '../node/custody/end-reports.ts';
@@ -74,7 +74,7 @@ class RestartActor {
     this.#restartLoop = new RestartLoop(dependencies.knowledge, context.nowUs());
     dependencies.view.restartErrorByVm = this.#restartLoop.lastFailureByVm;
     dependencies.endReports.onAdded = context.listener<string>(() => ({ type: 'poll' }));
-    schedulePoll(context);
+    schedulePoll(context, POLL_INTERVAL_US);
   }
 
   receive(message: RestartMessage, context: Context): void {
@@ -83,7 +83,7 @@ class RestartActor {
       return message.isDone ? this.#reportPendingRunEnds(context) : undefined;
     }
     if (message.type === 'poll') {
-      schedulePoll(context);
+      schedulePoll(context, POLL_INTERVAL_US);
       // The node's own poll rests while this host has no VM.
       this.#dependencies.view.setLeader(this.#dependencies.ownership.group());
       // While the log is being replayed, definitions and stops may still be missing.
@@ -199,8 +199,4 @@ class RestartActor {
     });
     context.effect(() => this.#dependencies.run(core, onAttemptDone));
   }
-}
-
-function schedulePoll(context: Context): void {
-  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
 }

@@ -4,7 +4,6 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type {
   Guest,
   GuestDescription,
@@ -13,6 +12,7 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
+import { nativeProgramPath } from '../../util/checkout.ts';
 import {
   type Completion,
   DwcpError,
@@ -37,10 +37,7 @@ import {
 } from './guest-files.ts';
 import { connectToGuest, openFrozenGuest } from './process.ts';
 
-// The path is relative to dist/src/hypervisors.
-const GUEST_BINARY_PATH = fileURLToPath(
-  new URL('../../../../native/build/Release/dwcp-guest', import.meta.url),
-);
+const GUEST_BINARY_PATH = nativeProgramPath('dwcp-guest');
 
 export function memoryHypervisor(
   options: HostMemorySettings & { readonly dataDir: string },

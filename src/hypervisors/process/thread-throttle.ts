@@ -1,13 +1,11 @@
 /** Slows the vCPU threads of one process, by running `dwcp-throttle` (`native/throttle/main.cc`). */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { THROTTLE_LEASE_MS, type Throttle } from '../../ports/vmm/process.ts';
+import { nativeProgramPath } from '../../util/checkout.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 
-const THROTTLE_PROGRAM_PATH = fileURLToPath(
-  new URL('../../../../native/build/Release/dwcp-throttle', import.meta.url),
-);
+const THROTTLE_PROGRAM_PATH = nativeProgramPath('dwcp-throttle');
 
 interface ThrottleProcess {
   readonly child: ChildProcessWithoutNullStreams;

@@ -8,6 +8,7 @@ import { DwcpError } from '../../util/errors.ts';
 import {
   type CommandOption,
   OptionSettings,
+  optionNameOf,
   readCommandLine,
   writeCommandLine,
 } from '../vmm/command-line.ts';
@@ -99,19 +100,14 @@ export function requireArgumentLimits(args: readonly string[]): readonly string[
 /** Throws `ERR_DWCP_PROTOCOL` for a per-process option or a value that would start a program. */
 export function checkPeerArguments(args: readonly string[]): readonly string[] {
   for (const [at, arg] of args.entries()) {
-    const option = { name: optionName(args[at - 1] ?? ''), value: arg };
+    const option = { name: optionNameOf(args[at - 1]), value: arg };
     const isMonitor = chardevMonitorOf(option) !== null;
-    if (!PER_PROCESS_OPTIONS.has(optionName(arg)) && !RUNS_PROGRAM_PATTERN.test(arg) && !isMonitor)
-      continue;
+    const isPerProcess = PER_PROCESS_OPTIONS.has(optionNameOf(arg));
+    if (!isPerProcess && !RUNS_PROGRAM_PATTERN.test(arg) && !isMonitor) continue;
     const what = `refusing the command line for the destination QEMU: the destination does not accept the argument "${arg.slice(0, 80)}" from another host`;
     throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
       hint: 'Restart the VM at its source without that argument, then migrate again.',
     });
   }
   return args;
-}
-
-/** QEMU accepts both `-option` and `--option`. An argument without a dash is a value. */
-function optionName(arg: string): string {
-  return arg.startsWith('-') ? arg.replace(/^--?/, '') : '';
 }

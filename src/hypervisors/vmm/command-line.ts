@@ -16,6 +16,11 @@ const VALUELESS_OPTIONS: ReadonlySet<string> = new Set([
   ...['perfmap', 'jitdump'],
 ]);
 
+/** QEMU accepts both `-option` and `--option`. An argument without a dash is a value. */
+export function optionNameOf(arg = ''): string {
+  return arg.startsWith('-') ? arg.replace(/^--?/, '') : '';
+}
+
 export function readCommandLine(args: readonly string[]): readonly CommandOption[] {
   const options: CommandOption[] = [];
   for (let at = 0; at < args.length; at += 1) {
@@ -23,7 +28,7 @@ export function readCommandLine(args: readonly string[]): readonly CommandOption
     // A bare argument is the image of the first disk.
     if (!arg.startsWith('-')) options.push({ name: 'hda', value: arg });
     else {
-      const name = arg.replace(/^--?/, '');
+      const name = optionNameOf(arg);
       const value = VALUELESS_OPTIONS.has(name) ? null : (args[at + 1] ?? null);
       options.push({ name, value });
       if (value !== null) at += 1;

@@ -29,7 +29,7 @@ interface QomProperty {
 }
 
 /** The containers of user-created devices, with and without an id. */
-const PERIPHERAL_CONTAINERS = ['/machine/peripheral', '/machine/peripheral-anon'];
+export const PERIPHERAL_CONTAINERS = ['/machine/peripheral', '/machine/peripheral-anon'];
 
 /**
  * Reads the VM's definition. Relative paths resolve against QEMU's working directory, which the

@@ -4,6 +4,7 @@
  * A change is undone if goodput falls.
  */
 import { assert } from '../../util/assert.ts';
+import { median } from '../../util/median.ts';
 import type { ChunkSizeBounds } from './mode-settings.ts';
 
 export interface ChunkTunerSample {
@@ -82,9 +83,4 @@ export class ChunkTuner {
     this.#samples = [];
     return chunkBytes;
   }
-}
-
-function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.floor(sorted.length / 2)] ?? 0;
 }

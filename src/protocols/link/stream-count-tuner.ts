@@ -3,6 +3,7 @@
  * streams. Pure; the caller supplies one sample per interval and performs the effects.
  */
 import { assert } from '../../util/assert.ts';
+import { median } from '../../util/median.ts';
 
 export interface StreamTunerOptions {
   readonly streamsMin: number;
@@ -150,11 +151,6 @@ export class StreamCountTuner {
     this.#recentRatesByLane.clear();
     this.#goodputBeforeTrial = null;
   }
-}
-
-function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.floor(sorted.length / 2)] ?? 0;
 }
 
 function describeAddedStreams(addCount: number): string {

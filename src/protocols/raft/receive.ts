@@ -80,7 +80,13 @@ function answerStaleTerm(state: ReplicaState, message: Message): void {
   }
 }
 
-function isFromLeader({ type }: Message): boolean {
+type LeaderMessage = Extract<
+  Message,
+  { readonly type: 'appendRequest' | 'heartbeat' | 'snapshotOffer' | 'snapshotChunk' }
+>;
+
+export function isFromLeader(message: Message): message is LeaderMessage {
+  const { type } = message;
   return (
     type === 'appendRequest' ||
     type === 'heartbeat' ||

@@ -6,8 +6,7 @@
 
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import type { Cluster } from '../placement/cluster.ts';
-import { findHostFacts } from '../placement/cluster.ts';
+import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type CandidateHost, HostSearch } from './admission.ts';
 import { secondCopyRefusal } from './choice.ts';
 import { FENCING_FAILED_CODE, NO_FENCING_COMMAND_CODE } from './host-fencer.ts';

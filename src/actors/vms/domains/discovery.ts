@@ -9,9 +9,9 @@ import type {
 } from '../../../protocols/vms/domains/discovery.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import { trustsPeers } from '../../../protocols/vms/procedure.ts';
-import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 import { runSlice } from '../../../util/slices.ts';
+import { schedulePoll } from '../../host/poll.ts';
 import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { Causes } from '../../view/causes.ts';
@@ -48,7 +48,7 @@ class DiscoveryActor {
 
   constructor(dependencies: DiscoveryDependencies, context: Context) {
     this.#dependencies = dependencies;
-    schedulePoll(context);
+    schedulePoll(context, LIST_INTERVAL_US);
   }
 
   receive(message: Message, context: Context): void {
@@ -57,7 +57,7 @@ class DiscoveryActor {
       case 'poll':
         return this.#list(context);
       case 'listed':
-        schedulePoll(context);
+        schedulePoll(context, LIST_INTERVAL_US);
         if (!message.outcome.ok) return;
         return this.#step({ type: 'listed', domains: message.outcome.value, nowUs }, context);
       case 'ended':
@@ -71,7 +71,7 @@ class DiscoveryActor {
     const { ownership, domains, libvirt } = this.#dependencies;
     // Until then a managed domain would look new.
     if (ownership.hasCaughtUp?.() === false || !runSlice(context, domains.parseDefinitions()).done)
-      return schedulePoll(context);
+      return schedulePoll(context, LIST_INTERVAL_US);
     const done = context.completion<readonly ListedDomain[]>((outcome) => {
       return { type: 'listed', outcome };
     });
@@ -129,8 +129,4 @@ function listRunning(libvirt: LocalLibvirt, done: Completion<readonly ListedDoma
     if (!active.ok) return done(active);
     done(succeeded(active.value.map(({ name, uuid }) => ({ name, uuid, state: 'running' }))));
   });
-}
-
-function schedulePoll(context: Context): void {
-  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), LIST_INTERVAL_US), { type: 'poll' });
 }

@@ -12,10 +12,10 @@ import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
 import { isOwnDomain } from '../../../protocols/vms/domains/discovery.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
-import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
 import { type InterruptibleWork, mapInterruptibly, runSlice } from '../../../util/slices.ts';
 import { runStepsWithoutClock } from '../../../util/steps.ts';
+import { schedulePoll } from '../../host/poll.ts';
 import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { WriterWatch } from '../writers/watch.ts';
@@ -82,7 +82,7 @@ class DomainWatcher {
         done(verdict);
       });
     });
-    schedulePoll(context);
+    schedulePoll(context, DOMAIN_POLL_INTERVAL_US);
   }
 
   receive(message: DomainWatchMessage, context: Context): void {
@@ -128,7 +128,7 @@ class DomainWatcher {
 
   #poll(context: Context): void {
     const { ownership, domains, libvirt } = this.#dependencies;
-    schedulePoll(context);
+    schedulePoll(context, DOMAIN_POLL_INTERVAL_US);
     context.effect(() => libvirt.retryOrphanCleanup());
     if (ownership.hasCaughtUp?.() === false) return;
     if (this.#xmlParsingWork === null) this.#preparseDomainXml(context);
@@ -191,10 +191,4 @@ class DomainWatcher {
     if (count === 2)
       context.effect(() => this.#dependencies.warn({ ...(vm && { vm }), hint }, message));
   }
-}
-
-function schedulePoll(context: Context): void {
-  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), DOMAIN_POLL_INTERVAL_US), {
-    type: 'poll',
-  });
 }

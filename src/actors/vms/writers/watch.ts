@@ -8,12 +8,12 @@ import { trustsPeers } from '../../../protocols/vms/procedure.ts';
 import { type LoggedWriter, runningVms } from '../../../protocols/vms/writers/logged.ts';
 import { describeWriter, findCopiedVm } from '../../../protocols/vms/writers/verdict.ts';
 import { hasSameInode, hasStorageIdentity } from '../../../protocols/volumes/identity.ts';
-import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { call, runSteps, type Steps, waitAtMost } from '../../../util/steps.ts';
 import { tellOrFail } from '../../calls.ts';
 import type { DocumentKind, Shelf } from '../../consensus/shelf.ts';
+import { schedulePoll } from '../../host/poll.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../../host/system.ts';
 import type { DomainDependencies } from '../domains/domains.ts';
 import type { LocalProcess, LocalWriters, LocalWritersDependencies } from './local.ts';
@@ -103,7 +103,7 @@ export class WriterWatch {
   }
 
   #receive(message: Message, context: ActorContext<Message>): void {
-    if (message.type === 'poll') schedulePoll(context);
+    if (message.type === 'poll') schedulePoll(context, POLL_INTERVAL_US);
     else if (message.type === 'look') this.#waitingForNext.push(message.done);
     else {
       for (const done of this.#waiting ?? []) context.effect(() => done(message.outcome));
@@ -216,10 +216,6 @@ function lastingPartOf(process: LocalProcess): LocalProcess | [] {
   if (process.qemuArgs !== null || process.domain !== undefined) return process;
   const files = process.files?.filter(({ identity }) => identity?.isDevice) ?? [];
   return files.length === 0 ? [] : { ...process, files };
-}
-
-function schedulePoll(context: ActorContext<Message>): void {
-  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
 }
 
 function copiedVmError({ name }: DomainId, vm: string, what: string): DwcpError {

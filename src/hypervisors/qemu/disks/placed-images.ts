@@ -21,8 +21,8 @@ import { resolveImagePath } from '../../vmm/inventory.ts';
 import { configuredNodes, nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE_KEY } from '../launch/page-cache.ts';
+import { BACKING_KEY_PATTERN } from '../launch/replace-image.ts';
 
-const BACKING_KEY_PATTERN = /(?:^|\.)backing(?:\.|$)/;
 /** The keys that name a node's file, or the node below it. */
 const FILE_KEY_PATTERN = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
 

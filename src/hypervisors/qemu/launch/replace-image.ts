@@ -14,7 +14,7 @@ interface Image {
   readonly format: string;
 }
 
-const BACKING_KEY_PATTERN = /(?:^|\.)backing(?:\.|$)/;
+export const BACKING_KEY_PATTERN: RegExp = /(?:^|\.)backing(?:\.|$)/;
 
 /** The files that the options name as backing files, directly or through a node. */
 export function findBackingFiles(options: readonly CommandOption[]): readonly string[] {

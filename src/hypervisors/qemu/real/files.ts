@@ -12,8 +12,7 @@ import { chownImagesToVmUser } from '../disks/confined-images.ts';
 import { destinationSocketsOf } from '../host-files/destination-sockets.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
 import { symlinkMonitorSockets } from '../monitors.ts';
-import type { QemuRecord } from '../run-directory.ts';
-import { RunDirectoryRecords } from '../run-directory.ts';
+import { type QemuRecord, RunDirectoryRecords } from '../run-directory.ts';
 import { makeTpmStateCurrent } from '../tpm/record.ts';
 
 export function guestFiles(

@@ -2,8 +2,8 @@
 
 import { spawn } from 'node:child_process';
 import { constants } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
+import { nativeProgramPath } from '../../../util/checkout.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { cephThreadIds, type ProcessIdentity, tracerPidOf } from '../../process/control.ts';
@@ -19,9 +19,7 @@ import { requireOpenFilesAnswer } from '../open-storage.ts';
 import { parkingRecordOf } from './parking-record.ts';
 import { type FindSwtpm, SwtpmControl } from './tpm.ts';
 
-const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
-  new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
-);
+const CEPH_UNLOCK_PROGRAM_PATH = nativeProgramPath('dwcp-release');
 
 /** QEMU locks this byte of an image while it may write to it. */
 const WRITE_LOCK_BYTE = 101;

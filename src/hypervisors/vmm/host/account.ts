@@ -1,9 +1,9 @@
 /** The user and groups that a QEMU runs as, and their names on this host. */
 
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { type Account, ID_MAX, type NamedId } from '../../../ports/vmm/account.ts';
+import { nativeProgramPath } from '../../../util/checkout.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readTextIfPresent } from '../../process/find.ts';
 
@@ -16,9 +16,7 @@ export interface AccountIds {
 export type GetentDatabase = 'passwd' | 'group';
 
 /** The program of `native/account/main.cc`. */
-export const ACCOUNT_HELPER_PATH: string = fileURLToPath(
-  new URL('../../../../../native/build/Release/dwcp-account', import.meta.url),
-);
+export const ACCOUNT_HELPER_PATH: string = nativeProgramPath('dwcp-account');
 
 const execFileAsync = promisify(execFile);
 const EXEC_LIMITS = { timeout: 10_000 };

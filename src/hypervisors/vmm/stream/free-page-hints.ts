@@ -7,13 +7,12 @@ import { listOf } from '../../../protocols/vmm/answers.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';
+import { PERIPHERAL_CONTAINERS } from '../inventory.ts';
 import type { QmpClient } from '../qmp.ts';
 import { locateBackends } from './ram-blocks.ts';
 
-const DEVICE_CONTAINER_PATHS = ['/machine/peripheral', '/machine/peripheral-anon'];
-
 export async function hasFreePageHints(qmp: QmpClient): Promise<boolean> {
-  for (const container of DEVICE_CONTAINER_PATHS) {
+  for (const container of PERIPHERAL_CONTAINERS) {
     for (const { name, type } of listOf(await qmp.ask('qom-list', { path: container }))) {
       if (!String(type).includes('virtio-balloon')) continue;
       const query = { path: `${container}/${name}`, property: 'free-page-hint' };

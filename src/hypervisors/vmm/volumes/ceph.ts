@@ -1,16 +1,14 @@
 /** Asks Ceph which image a name leads to on this host, by running `native/rbd/main.cc`. */
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { FoundVolume } from '../../../ports/volumes.ts';
 import { isInsideDirectories } from '../../../protocols/vmm/allow-list.ts';
 import type { CephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
+import { nativeProgramPath } from '../../../util/checkout.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
-const RBD_ID_PROGRAM = fileURLToPath(
-  new URL('../../../../../native/build/Release/dwcp-rbd-id', import.meta.url),
-);
+const RBD_ID_PROGRAM = nativeProgramPath('dwcp-rbd-id');
 const RBD_ID_TIMEOUT_MS = 5_000;
 /** The snapshot id with which the kernel's client names the image itself. */
 const NO_SNAPSHOT_ID = 2n ** 64n - 2n;

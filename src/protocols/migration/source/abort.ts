@@ -6,8 +6,7 @@
 
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { MigrationParameters } from '../types.ts';
-import { recordKey } from '../types.ts';
+import { type MigrationParameters, recordKey } from '../types.ts';
 import { buildAbortCommand } from './log.ts';
 import { deleteOutgoingRecord } from './outgoing-record.ts';
 import type { SourceState } from './state.ts';

@@ -81,11 +81,7 @@ export class PageBatchSender {
   }
 
   close(): void {
-    this.#error ??= new DwcpError(
-      'ERR_DWCP_CANCELLED',
-      'the disk copy was cancelled because its migration has ended',
-      { hint: 'See why the migration ended with: dwcp migrations' },
-    );
+    this.#error ??= copyCancelledError();
     // Close the region before the sender. Otherwise the link's deduplication cache would scan the
     // whole sparse region for pages to keep.
     this.region.close();
@@ -120,4 +116,12 @@ function reserveSparseRegion(pageCount: number): NativeRegion {
       hint: 'Wait for other migrations, or share a disk: --disk NAME=shared. The limit is far lower with vm.overcommit_memory=2 or a limit on the address space.',
     });
   }
+}
+
+export function copyCancelledError(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_CANCELLED',
+    'the disk copy was cancelled because its migration has ended',
+    { hint: 'See why the migration ended with: dwcp migrations' },
+  );
 }

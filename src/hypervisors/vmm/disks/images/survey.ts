@@ -20,9 +20,9 @@ import {
 import { PAGE_HASH_BYTES } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskTransferOptions } from '../../../../ports/vmm/disk-host.ts';
-import { DwcpError } from '../../../../util/errors.ts';
+import type { DwcpError } from '../../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../../util/pages.ts';
-import { PageBatchSender } from './page-batches.ts';
+import { copyCancelledError, PageBatchSender } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
 const SURVEY_END_POLL_MS = 5;
@@ -105,11 +105,7 @@ export class DiskSurveyReceiver {
   }
 
   close(): void {
-    this.#error ??= new DwcpError(
-      'ERR_DWCP_CANCELLED',
-      'the disk copy was cancelled because its migration has ended',
-      { hint: 'See why the migration ended with: dwcp migrations' },
-    );
+    this.#error ??= copyCancelledError();
     this.#hashes.close();
     this.#receiver.close();
   }
