@@ -15,6 +15,7 @@ import type { DiskHost } from './vmm/disk-host.ts';
 import { absolutePathSchema } from './vmm/disk-parameters.ts';
 import { launchSchema } from './vmm/launch-data.ts';
 import type { StoredSpec } from './vms.ts';
+import type { UsedVolume } from './volumes.ts';
 import type { DiskSpace } from './warnings.ts';
 
 const FILES_MAX = 256;
@@ -115,6 +116,8 @@ export interface NamedVmFile extends Pick<VmFile, 'name' | 'file' | 'use'> {
   readonly format: string | null;
 }
 
+export type UsedFile = Pick<UsedVolume, 'vm' | 'file'>;
+
 type Definition = StoppedVm['definition'];
 
 /** What the real `StoppedVmHost` asks of plain QEMU's driver or of libvirt's. */
@@ -124,6 +127,8 @@ export interface StoppedVmDriver<D extends Definition = Definition> {
   filesOf(definition: D, writtenFiles: readonly string[]): Promise<readonly NamedVmFile[]>;
   /** Rejects unless the allow list permits the definition, and new images at these paths. */
   admit(name: string, definition: D, images: readonly string[]): Promise<void>;
+  /** What libvirt's other domains write to, including those that the cluster does not manage. */
+  filesOfOthers?(name: string): Promise<readonly UsedFile[]>;
   /** Replaces what an earlier stay of the VM has left in libvirt. */
   define?(name: string, definition: D): Promise<void>;
   /** As `define`, and adds the snapshots. */

@@ -8,8 +8,10 @@ import type {
   NamedVmFile,
   StoppedDomain,
   StoppedVmDriver,
+  UsedFile,
 } from '../../../ports/stopped-vm.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
+import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
 import { filesOfStoppedDomain } from '../../../protocols/libvirt/disks/stopped-files.ts';
 import { domainWithDisks } from '../../../protocols/libvirt/snapshots.ts';
 import { element, formatXml, parseXml } from '../../../protocols/libvirt/xml.ts';
@@ -52,9 +54,8 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   async admit(name: string, domain: StoppedDomain, images: readonly string[]): Promise<void> {
     const host = this.#host;
     const id = { name, uuid: domain.uuid };
-    if (!this.#libvirt.isPresent()) throw noLibvirtError(name);
-    if (host.hook.problem) throw host.hook.problem;
     const hasOldDefinition = (await this.#readInactive(id)) !== null;
+    if (host.hook.problem) throw host.hook.problem;
     const root = parseXml(domain.xml, "the source's domain XML");
     host.checkXml(root, id);
     const disks = images.map((file) => element('disk', {}, [element('source', { file })]));
@@ -64,6 +65,16 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     // A domain that started on another host without a migration has left its snapshots here.
     const [left] = missingFrom(arriving, hasOldDefinition ? await this.#snapshotsOf(id) : []);
     if (left !== undefined) throw leftSnapshotError(name, left);
+  }
+
+  async filesOfOthers(name: string): Promise<readonly UsedFile[]> {
+    const domains = await toPromise<readonly DomainId[]>((done) => this.#libvirt.list(done));
+    const used: UsedFile[] = [];
+    for (const { name: vm } of domains) {
+      const other = vm === name ? null : await this.#read(vm);
+      if (other !== null) used.push(...writableFilesOfSpec(other).map((file) => ({ vm, file })));
+    }
+    return used;
   }
 
   async define(name: string, domain: StoppedDomain): Promise<void> {
@@ -101,9 +112,15 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     await toPromise((done) => this.#libvirt.undefine(name, domain, done));
   }
 
+  #read(name: string): Promise<LocalDomain | null> {
+    return toPromise((done) => this.#libvirt.read(name, done));
+  }
+
   /** Rejects if libvirt runs the domain, or has another of its name. */
   async #readInactive({ name, uuid }: DomainId): Promise<LocalDomain | null> {
-    const local = await toPromise<LocalDomain | null>((done) => this.#libvirt.read(name, done));
+    // A stopped daemon seems to have no domains, so the snapshots would stay behind.
+    if (!this.#libvirt.isPresent()) throw noLibvirtError(name);
+    const local = await this.#read(name);
     if (local !== null && local.uuid !== uuid) throw domainNameConflictError(name);
     if (local?.isActive) throw unmanagedCopyError(name);
     return local;
@@ -136,7 +153,7 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
 function noLibvirtError(name: string): DwcpError {
   const what = `"${name}" is a domain, but libvirt does not run on this host`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Start libvirtd there, or choose another destination.',
+    hint: 'A stopped domain migrates only while libvirtd runs on both hosts.',
   });
 }
 

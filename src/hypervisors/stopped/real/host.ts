@@ -13,6 +13,7 @@ import type {
   StoppedVm,
   StoppedVmDriver,
   StoppedVmHost,
+  UsedFile,
   VmFile,
 } from '../../../ports/stopped-vm.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
@@ -20,12 +21,14 @@ import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
-import type { Completion } from '../../../util/errors.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { shell } from '../../../util/shell.ts';
 import { runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
 import { requireMounts } from '../../host/mounts.ts';
 import { UsedMounts } from '../../host/used-mounts.ts';
 import { stateFilePathsOf } from '../../libvirt/real/firmware-state.ts';
+import { fingerprintOfImage } from '../../storage/image-files.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { applyImageChanges, recordImagesInUse } from '../../vmm/disks/image-changes.ts';
@@ -38,7 +41,7 @@ import {
 import { awaitDecision } from '../../vmm/disks/real-images.ts';
 import { readInventory } from './inventory.ts';
 import { sendFiles } from './send.ts';
-import { installStateFile } from './state-files.ts';
+import { checkStateReplaceable, installStateFile } from './state-files.ts';
 
 type Description = GuestDescription<StoppedLaunch>;
 
@@ -86,7 +89,8 @@ class RealStoppedVms {
     return { definition, ...inventory };
   }
 
-  async admit({ name, launch }: Description): Promise<void> {
+  async admit(description: Description): Promise<void> {
+    const { name, launch } = description;
     const { definition, files } = launch.vm;
     const driver = this.#driverOf(definition);
     const statePaths = (await driver.filesOf(definition, []))
@@ -100,6 +104,34 @@ class RealStoppedVms {
     await requireMounts(name, files, new UsedMounts(this.#options.dataDir));
     const images = launch.disks.copied.map(({ file }) => file).filter((f) => !state.includes(f));
     await driver.admit(name, definition, images);
+    const isCopied = ({ file }: VmFile): boolean =>
+      launch.disks.copied.some((each) => each.file === file);
+    for (const each of stateFilesOf(launch.vm).filter(isCopied))
+      await checkStateReplaceable(each, () => this.#filesOfOtherVms(description));
+    await this.#checkLeftOut(
+      launch.vm,
+      files.filter((each) => !isCopied(each)),
+    );
+  }
+
+  async #filesOfOtherVms({ name, launch, logged }: Description): Promise<readonly UsedFile[]> {
+    const volumes = logged ? await run(logged.volumesOfOtherVms()) : [];
+    const domains = (await this.#driverOf(launch.vm.definition).filesOfOthers?.(name)) ?? [];
+    return [...volumes.filter((each) => each.isIdentifiedByLocalPath), ...domains];
+  }
+
+  /** No QEMU opens these before the commit, and from then on they count as current. */
+  async #checkLeftOut({ images }: StoppedVm, leftOut: readonly VmFile[]): Promise<void> {
+    const paths = leftOut.map(({ file }) => file);
+    await awaitDecision(this.#store, ({ records }) => checkImagesCurrent(records, paths));
+    for (const { name, file, likeness } of leftOut) {
+      const isBacking = images.some(({ backingFiles }) => backingFiles.includes(file));
+      if (!isBacking || likeness === null || (await fingerprintOfImage(file)) === likeness)
+        continue;
+      const what = `the backing file ${file} is missing on the destination, or has other content`;
+      const hint = `Take it along with ${shell`--disk ${name}=copy`}.`;
+      throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
+    }
   }
 
   check(description: Description): Promise<DiskSpace | null> {
@@ -184,6 +216,6 @@ function stateFilesOf({ files }: StoppedVm): readonly VmFile[] {
   return files.filter(({ use }) => use === 'state');
 }
 
-function run(steps: Steps<void>): Promise<void> {
+function run<T>(steps: Steps<T>): Promise<T> {
   return toPromise((done) => runStepsWithoutClock(steps, done));
 }

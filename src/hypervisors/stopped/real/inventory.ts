@@ -11,7 +11,7 @@ import { fingerprintOfImage, inspectImage, isDevice } from '../../storage/image-
 import { pathExists } from '../../storage/storage.ts';
 import { readBackingChain, readFileHead } from '../../vmm/allowed-paths.ts';
 import { deviceIdOf } from '../../vmm/definition.ts';
-import { stateFilesAt } from './state-files.ts';
+import { findStateFiles } from './state-files.ts';
 
 /** Each host's packages provide these, such as firmware. */
 const SYSTEM_DIRECTORIES = ['/usr'];
@@ -38,7 +38,7 @@ export async function readInventory(
     const known = logged.images.find((image) => image.file === file);
     // A live migration names a plain QEMU VM's disk by its drive, and knows an old image by that name.
     const name = spec.kind === 'qemu' && known?.drive ? deviceIdOf(known.drive) : each.name;
-    const chain = use === 'state' ? await stateFilesAt(file) : await chainOf(each, isShared(file));
+    const chain = await (use === 'state' ? findStateFiles : chainOf)(each, isShared(file));
     const [top, ...rest] = chain;
     if (top === undefined) continue;
     await add(name, top, use);

@@ -4,23 +4,58 @@
  */
 
 import { dirname } from 'node:path';
-import { stateFilePathsOf } from '../../libvirt/real/firmware-state.ts';
+import type { NamedVmFile, UsedFile, VmFile } from '../../../ports/stopped-vm.ts';
+import { cannotCopyError } from '../../../protocols/vmm/disks/selection.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { formatBytes } from '../../../util/units.ts';
+import { findMissingState, stateFilePathsOf } from '../../libvirt/real/firmware-state.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
+import { inspectImage } from '../../storage/image-files.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
 
+/** It is read into memory. The UEFI variables of an ARM machine take 64 MiB. */
+const STATE_BYTES_MAX = 128 * 2 ** 20;
 const REPLACED_SUFFIX = '.dwcp-old';
 const UNFINISHED_SUFFIX = '.dwcp-new';
 /** As libvirt makes them: swtpm's user must get through. */
 const DIRECTORY_MODE = 0o711;
 
-/** The files that hold the state at this path, which is an NVRAM or the directory of a TPM. */
-export async function stateFilesAt(path: string): Promise<readonly string[]> {
+/** The files that hold an NVRAM, or the state in a TPM's directory. Rejects if some would stay behind. */
+export async function findStateFiles(
+  { name, file: path }: NamedVmFile,
+  isShared: boolean,
+): Promise<readonly string[]> {
   const files: string[] = [];
   for (const file of stateFilePathsOf(path)) {
     const status = await storage.statIfPresent(file);
     if (status?.isFile() && status.size > 0) files.push(file);
   }
+  if (files.length === 0 && !isShared && (await findMissingState([path])).length === 0)
+    throw cannotCopyError(name, `${path} is a device, or only a backup of it is left`);
   return files;
+}
+
+/**
+ * Rejects unless `state` may replace what this host has at its path. Two VMs of different hosts may
+ * name the same path, as after `virsh domrename`.
+ */
+export async function checkStateReplaceable(
+  { name, file, sizeBytes }: VmFile,
+  listOtherVmsFiles: () => Promise<readonly UsedFile[]>,
+): Promise<void> {
+  const refusal = (why: string): DwcpError =>
+    new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be written to ${file}: ${why}`, {
+      hint: 'Give the UEFI variables and the TPM of each VM a path of their own.',
+    });
+  if (sizeBytes > STATE_BYTES_MAX)
+    throw refusal(`it has more than ${formatBytes(STATE_BYTES_MAX)}`);
+  const found = await inspectImage(file);
+  if (found === null) return;
+  if (found.isBusy) throw refusal('a process uses it');
+  if (found.isDevice || found.fileBytes > STATE_BYTES_MAX) throw refusal('a disk is there');
+  const others = await listOtherVmsFiles();
+  const user = others.find((each) => stateFilePathsOf(each.file).includes(file));
+  if (user !== undefined) throw refusal(`"${user.vm}" uses that path too`);
 }
 
 /** Durably gives `file` the content of `copy`. What it had before is kept beside it. */

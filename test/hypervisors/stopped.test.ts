@@ -1,0 +1,123 @@
+/** What a host refuses to send or to receive of a stopped VM, on real files. */
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, test } from 'node:test';
+import { StoppedDomainDriver } from '../../src/hypervisors/libvirt/real/stopped-vm.ts';
+import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import { stoppedQemuDriver } from '../../src/hypervisors/qemu/driver/stopped-vm.ts';
+import { realStoppedVmHost } from '../../src/hypervisors/stopped/real/host.ts';
+import { findStateFiles } from '../../src/hypervisors/stopped/real/state-files.ts';
+import { fingerprintOfImage } from '../../src/hypervisors/storage/image-files.ts';
+import { writeRecords } from '../../src/hypervisors/vmm/disks/image-changes.ts';
+import type { MigrationRequestOptions } from '../../src/ports/hypervisor.ts';
+import type { UsedFile, VmFile } from '../../src/ports/stopped-vm.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
+import { selectFiles } from '../../src/protocols/vms/stopped/files.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { toPromise } from '../../src/util/promised.ts';
+
+const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-stopped-'));
+after(() => rmSync(dataDir, { recursive: true }));
+const imageHost = { dataDir, qemu: DEFAULT_QEMU };
+const qemuDriver = stoppedQemuDriver(imageHost);
+
+function create(name: string, content = 'old'): string {
+  const file = join(dataDir, name);
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, content);
+  return file;
+}
+
+interface Scene {
+  readonly options?: MigrationRequestOptions;
+  readonly logged?: readonly UsedFile[];
+  readonly domains?: readonly UsedFile[];
+}
+
+/** Admits a VM whose one file is its state, or a backing file of its disk. */
+function admit(given: Pick<VmFile, 'file' | 'use'> & Partial<VmFile>, scene: Scene = {}) {
+  const sizes = { sizeBytes: 3, usedBytes: 3, writtenMs: 1 };
+  const file = { name: 'it', isShared: false, likeness: '', ...sizes, ...given };
+  const driver = {
+    ...qemuDriver,
+    admit: async () => {},
+    filesOf: async () => [{ ...file, format: '' }],
+    filesOfOthers: async () => scene.domains ?? [],
+  };
+  const drivers = { qemuDriver: driver, libvirtDriver: driver };
+  const host = realStoppedVmHost({ ...imageHost, ...drivers, clock: systemClock() });
+  const image = { drive: 'vda', file: '/top', format: 'qcow2', isShared: true };
+  const images = [{ ...image, backingFiles: file.use === 'state' ? [] : [file.file] }];
+  const vm = { definition: { kind: 'memory' as const }, files: [file], images };
+  const launch = { ...EMPTY_LAUNCH, vm, disks: selectFiles([file], scene.options ?? {}) };
+  const used = (scene.logged ?? []).map((each) => {
+    return { ...each, identity: null, isIdentifiedByLocalPath: true };
+  });
+  // biome-ignore lint/correctness/useYield: it has nothing to wait for
+  function* volumesOfOtherVms() {
+    return used;
+  }
+  const memory = { memoryBytes: 4096, pageBytes: 4096, machine: {} };
+  const logged = { sourceEpoch: 1, volumesOfOtherVms };
+  return toPromise((done) =>
+    host.admit({ kind: 'stopped', name: 'db', ...memory, launch, logged }, done),
+  );
+}
+
+test("arriving state replaces neither another VM's state nor a disk", async () => {
+  const tpm = { file: create('tpm/tpm2-00.permall'), use: 'state' } as const;
+  const others = [{ vm: 'web', file: dirname(tpm.file) }];
+  await admit(tpm, { logged: [{ vm: 'web', file: '/elsewhere' }] });
+  await assert.rejects(admit(tpm, { logged: others }), /"web" uses that path too/);
+  await assert.rejects(admit(tpm, { domains: others }), /"web" uses that path too/);
+  await assert.rejects(admit({ ...tpm, sizeBytes: 2 ** 30 }), /it has more than/);
+  truncateSync(tpm.file, 2 ** 30);
+  await assert.rejects(admit(tpm), /a disk is there/);
+});
+
+test('a backing file that is left out must be at the destination, equal and not out of date', async () => {
+  const file = create('base.raw');
+  const base = { file, use: 'readOnly', likeness: await fingerprintOfImage(file) } as const;
+  const scene = { options: { diskChoices: { it: 'shared' } } };
+  await admit(base, scene);
+  for (const other of [create('other.raw', 'new'), join(dataDir, 'missing.raw')])
+    await assert.rejects(admit({ ...base, file: other }, scene), /is missing .* other content/);
+  const image = { disk: 'vda', file, format: 'raw', sizeBytes: 3, writtenMs: 1 } as const;
+  const record = { ...image, vm: 'db', migrationId: 'm1', epoch: 2, state: 'left' } as const;
+  await toPromise((done) =>
+    writeRecords(qemuDriver.disks, () => [{ type: 'writeRecord', record }], done),
+  );
+  await assert.rejects(admit(base, scene), /base.raw is out of date/);
+});
+
+test('a TPM of which only a backup is left does not stay behind unnoticed', async () => {
+  const tpm = { name: 'tpm', file: join(dataDir, 'swtpm'), use: 'state', format: '' } as const;
+  assert.deepEqual(await findStateFiles(tpm, false), []);
+  create('swtpm.dwcp-copy/tpm2/tpm2-00.permall');
+  await assert.rejects(findStateFiles(tpm, false), /only a backup of it is left/);
+});
+
+function domainDriver(libvirt: object): StoppedDomainDriver {
+  return new StoppedDomainDriver({} as never, libvirt as never);
+}
+
+test('a domain does not leave without its snapshots while libvirtd is stopped', async () => {
+  const read = (_: string, done: Completion<null>): void => done(succeeded(null));
+  const logged = { name: 'db', spec: { kind: 'libvirt', uuid: 'u', xml: '<domain/>' } };
+  await assert.rejects(
+    domainDriver({ isPresent: () => false, read }).read(logged as never),
+    /libvirt does not run/,
+  );
+});
+
+test("libvirt's other domains count as users of their UEFI variables", async () => {
+  const driver = domainDriver({
+    list: (done: Completion<unknown>) => done(succeeded([{ name: 'db' }, { name: 'web' }])),
+    read: (name: string, done: Completion<unknown>) =>
+      done(succeeded({ uuid: name, xml: `<domain><os><nvram>/${name}</nvram></os></domain>` })),
+  });
+  assert.deepEqual(await driver.filesOfOthers('db'), [{ vm: 'web', file: '/web' }]);
+});
