@@ -38,11 +38,13 @@ test('no host starts a stopped VM at any moment of its migration', () => {
   group.until(() => group.node('a').view.heldStoppedVms.has('db'), 'the source holds the VM');
   let refusals = 0;
   while (site.readyHosts.has('a') && !site.readyHosts.has('b')) {
+    // The last start may outlast the migration, and then rightly boots the VM.
+    assert.deepEqual(site.bootedHosts, []);
     const host = HOSTS[refusals % HOSTS.length] ?? '';
     assert.equal(site.run(host, new Start('db', host, group.node(host).vms.knowledge)).ok, false);
     refusals += 1;
   }
   assert.ok(refusals >= HOSTS.length);
-  assert.deepEqual(site.bootedHosts, []);
+  assert.ok(site.bootedHosts.length === 0 || site.readyHosts.has('b'));
   site.awaitReceipt();
 });
