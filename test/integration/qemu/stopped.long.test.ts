@@ -109,6 +109,8 @@ test('during the copy no host starts the VM, and after a cancel it starts at the
   for (const host of ['a', 'b']) await assert.rejects(agent('c').startVm('slow', host));
   await agent('c').cancel(id);
   await assert.rejects(done, { code: 'ERR_DWCP_CANCELLED' });
+  const { json } = await agent('b').call('listEvents', { vm: 'slow' });
+  assert.match(json, /"result":"cancelled".*"detail":"cancelled by operator"/);
   assert.equal(await agent('c').startVm('slow'), 'a');
   await agent('c').stopVm('slow', true);
 });
