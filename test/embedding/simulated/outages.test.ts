@@ -80,6 +80,21 @@ test('a write delayed by a pause-at-write fault overwrites a newer write, unless
   assert.deepEqual([await lastWriter(false), await lastWriter(true)], ['host-1', 'host-2']);
 });
 
+test('a pause-at-write fault also holds back a call about a VM', async () => {
+  const fault: Fault = { kind: 'pause-at-write', atUs: 300_000, forUs: 5_000_000, long: true };
+  let tookMs = 0;
+  const agent: Agent = async (node, { sleep }) => {
+    if (node.id !== 'host-0') return;
+    await node.vms.stop('web').catch(() => {});
+    await sleep(600);
+    const beganMs = Date.now();
+    await node.vms.stop('web').catch(() => {});
+    tookMs = Date.now() - beganMs;
+  };
+  assert.equal((await run(fault, { agent })).violation, null);
+  assert.ok(tookMs > 4_000, `${tookMs} simulated ms`);
+});
+
 test("a clean stop runs the agent's shutdown code to completion, and then starts a new agent", async () => {
   const steps: string[] = [];
   const agent: Agent = async (node, { signal, sleep }) => {
