@@ -23,22 +23,31 @@ export interface MigrationWatch {
 }
 
 export function migrationCheckers<I>(watchOf: (world: World) => MigrationWatch): Checker<Run<I>>[] {
-  const rule = (name: string, check: (watch: MigrationWatch) => string | null): Checker<Run<I>> =>
-    checkers.invariant(name, ({ world }) => check(watchOf(world)));
+  const check = ({ world }: Run<I>): null => {
+    checkInvariants(watchOf(world), world);
+    return null;
+  };
   return [
-    rule('one-runner', ({ oneRunner }) => oneRunner.check()?.message ?? null),
-    rule('guest-writes', ({ guestWrites }) => guestWrites.check()?.message ?? null),
-    rule('held-copies', ({ heldCopies }) => heldCopies.check()),
-    rule('image-records', ({ imageRecords }) => imageRecords.check()),
-    rule('devices-left', ({ agents }) => frozenTooEarly(agents.log)),
-    rule(
-      'needless-pause',
-      ({ agents, needlessPause }) => needlessPause?.check(agents.world.nowUs) ?? null,
-    ),
-    rule('ledger', ({ agents }) => agents.ledger.finding),
-    rule('landings', ({ agents }) => agents.pageWrites.check()?.message ?? null),
-    rule('nonces', ({ agents }) => agents.nonces.check()?.message ?? null),
-    rule('mode-changes', ({ agents }) => agents.modeChanges.check()?.message ?? null),
+    { name: 'invariants', onEvent: check, audit: check },
     checkers.ownership(({ world }) => watchOf(world).agents.log.intervals),
   ];
+}
+
+/** This runs after every event, where a checker for each rule would cost more than the rules do. */
+function checkInvariants(watch: MigrationWatch, world: World): void {
+  const { agents } = watch;
+  report(world, 'one-runner', watch.oneRunner.check()?.message);
+  report(world, 'guest-writes', watch.guestWrites.check()?.message);
+  report(world, 'held-copies', watch.heldCopies.check());
+  report(world, 'image-records', watch.imageRecords.check());
+  report(world, 'devices-left', frozenTooEarly(agents.log));
+  report(world, 'needless-pause', watch.needlessPause?.check(world.nowUs));
+  report(world, 'ledger', agents.ledger.finding);
+  report(world, 'landings', agents.pageWrites.check()?.message);
+  report(world, 'nonces', agents.nonces.check()?.message);
+  report(world, 'mode-changes', agents.modeChanges.check()?.message);
+}
+
+function report(world: World, rule: string, message: string | null = null): void {
+  if (message !== null) world.violate(rule, message);
 }
