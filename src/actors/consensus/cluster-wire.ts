@@ -16,9 +16,12 @@ import { tryDecode } from '../../util/protobuf.ts';
 const TEXT_LENGTH_MAX = 255;
 
 export function encodeIntroduction(introduction: ClusterIntroduction): Uint8Array {
-  const starts = introduction.starts.map(({ bootCount, ...start }) => ({
-    ...start,
+  const starts = introduction.starts.map(({ host, number, era, bootCount, nonce }) => ({
+    host,
+    number,
+    era,
     life: bootCount,
+    nonce,
   }));
   return dwcp.Introduction.encode({ ...introduction, starts }).finish();
 }

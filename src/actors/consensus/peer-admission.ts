@@ -63,6 +63,8 @@ interface CheckedPeer {
   /** What the peer said about its cluster on connecting. Null if that was malformed. */
   readonly introduction: IntroducedHost | null;
   readonly refusal: DwcpError | null;
+  /** The latest start of this host that the peer knows, if the peer is not refused. */
+  readonly startReport: PeerStartReport | null;
 }
 
 /**
@@ -165,7 +167,7 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
 
   onIntroduction(peer: string, bytes: Uint8Array): void {
     const introduction = decodeIntroduction(bytes);
-    this.#checkPeer(peer, introduction === null ? null : { ...introduction, host: peer });
+    this.#checkPeer(peer, introduction === null ? null : { host: peer, ...introduction });
     const [oldest] = this.#peers.keys();
     if (this.#peers.size > REMEMBERED_PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
     this.#checkDataDirIsCurrent();
@@ -184,7 +186,8 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
     // Otherwise a rejoining host could get the old cluster's state from this one.
     if (this.#wasExcludedByRecovery) return hostExcludedError(this.#options.host);
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
-    const [format, peerFormat] = [this.#log?.machine.format.number ?? 0, introduction?.format];
+    const format = this.#log?.machine.format.number ?? 0;
+    const peerFormat = introduction?.format;
     const isTooOld = peerFormat !== undefined && peerFormat < format;
     return refusal ?? (isTooOld ? unsupportedFormatError(peer, format) : null);
   }
@@ -248,8 +251,10 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
 
   #checkPeer(peer: string, introduction: IntroducedHost | null): void {
     const refusal = this.#validateIntroduction(peer, introduction);
+    const isAdmitted = introduction !== null && refusal === null;
+    const start = isAdmitted ? knownStartOf(introduction, this.#options.host) : null;
     this.#peers.delete(peer);
-    this.#peers.set(peer, { introduction, refusal });
+    this.#peers.set(peer, { introduction, refusal, startReport: start && { peer, start } });
   }
 
   #validateIntroduction(peer: string, introduction: IntroducedHost | null): DwcpError | null {
@@ -271,12 +276,9 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   #ownIntroduction(): IntroducedHost {
     const formerIdentities =
       this.#log === null ? [] : recoveryRecordOf(this.#log.machine).formerIdentities;
-    return {
-      ...this.#knownIntroduction,
-      host: this.#options.host,
-      formerIdentities,
-      format: LATEST_FORMAT.number,
-    };
+    const { identity, directoryId, starts } = this.#knownIntroduction;
+    const { host } = this.#options;
+    return { host, identity, directoryId, starts, formerIdentities, format: LATEST_FORMAT.number };
   }
 
   #isSurvivingMember(peer: string): boolean {
@@ -285,14 +287,10 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   }
 
   #checkDataDirIsCurrent(): void {
-    const { host, start: own, replicaIdentity, onDirectoryOutdated } = this.#options;
-    const startReports = [...this.#peers].flatMap(
-      ([peer, { introduction, refusal }]): PeerStartReport[] => {
-        const start =
-          introduction === null || refusal !== null ? null : knownStartOf(introduction, host);
-        return start === null ? [] : [{ peer, start }];
-      },
-    );
+    const { start: own, replicaIdentity, onDirectoryOutdated } = this.#options;
+    const startReports = [...this.#peers.values()]
+      .map(({ startReport }) => startReport)
+      .filter((report) => report !== null);
     const verdict = decideReplicaStartVerdict(own, replicaIdentity(), startReports);
     this.#mayVote = verdict.type === 'vote';
     if (verdict.type === 'halt') onDirectoryOutdated(verdict.startReport);

@@ -49,7 +49,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     const { engine, eraConfiguration } = this.#era;
     return engine.replicaNumber === null
       ? null
-      : { ...eraConfiguration, number: engine.replicaNumber };
+      : { number: engine.replicaNumber, ...eraConfiguration };
   }
 
   listsEarlierSameNameHost(machine: OwnershipMachine): boolean {

@@ -123,10 +123,10 @@ export class LinkCodecSelector {
   #encodingFacts(): EncodingFacts {
     const networkBytesPerSec = this.#networkRate.bytesPerSec;
     return {
-      ...this.#settings,
       networkBytesPerSec,
       isPeerCurrent: this.#isPeerCurrent,
       isEncodingForced: this.#migrationIdsForcingEncoding.size > 0,
+      ...this.#settings,
     };
   }
 

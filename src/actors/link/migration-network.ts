@@ -15,6 +15,7 @@ export interface MigrationNetworkOptions {
 const ADDRESS_CHECK_INTERVAL_US = 3_000_000;
 /** A listener lasts as long as the agent, so one whose address keeps changing must stop opening them. */
 const LISTENERS_MAX = 64;
+const EXEMPT: NetworkOffer = { ...NO_NETWORK, isExempt: true };
 
 export class MigrationNetwork {
   readonly #options: MigrationNetworkOptions | undefined;
@@ -38,7 +39,7 @@ export class MigrationNetwork {
 
   offer(nowUs: number): NetworkOffer {
     const network = this.#options?.setting() ?? 'off';
-    if (network === 'off') return { ...NO_NETWORK, isExempt: this.#options?.isExempt === true };
+    if (network === 'off') return this.#options?.isExempt === true ? EXEMPT : NO_NETWORK;
     if (network === this.#offer.network && nowUs < this.#checkAtUs) return this.#offer;
     this.#checkAtUs = nowUs + ADDRESS_CHECK_INTERVAL_US;
     const host = this.#options?.ownAddressIn(network) ?? null;

@@ -49,6 +49,7 @@ export class StreamRouting {
   /** This host's offer, if the setting or its address in that network has changed. */
   changedOwnOffer(nowUs: number): NetworkOffer | null {
     const own = this.#options.migrationNetwork.offer(nowUs);
+    if (own === this.#offers.own) return null;
     return JSON.stringify(own) === JSON.stringify(this.#offers.own) ? null : own;
   }
 

@@ -127,7 +127,7 @@ export class LinkLeaseManager {
   }
 
   #step(input: LinkLeaseInput, context: Context): void {
-    for (const effect of this.#leases.step({ ...input, nowUs: context.nowUs() })) {
+    for (const effect of this.#leases.step({ nowUs: context.nowUs(), ...input })) {
       context.effect(() => this.#perform(effect));
     }
   }

@@ -56,7 +56,7 @@ class MembershipActor {
   receive(message: MembershipActorMessage, context: Context): void {
     const input = this.#inputOf(message);
     if (input === null) return;
-    for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() })) {
+    for (const effect of this.#core.step({ nowUs: context.nowUs(), ...input })) {
       this.#perform(effect, context);
     }
   }

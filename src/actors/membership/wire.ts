@@ -11,8 +11,8 @@ const HEALTH_BY_WIRE_VALUE: readonly Health[] = ['alive', 'suspect', 'dead'];
 export function encodeMembership(message: MembershipMessage): Uint8Array {
   const { incarnation, proof, digest, statements } = message;
   const wireStatements = statements.map(({ health, ...rest }) => ({
-    ...rest,
     health: HEALTH_BY_WIRE_VALUE.indexOf(health),
+    ...rest,
   }));
   const body = { [message.type === 'gossip' ? 'news' : message.type]: message };
   return dwcp.MembershipMessage.encode({

@@ -368,7 +368,8 @@ class Replica {
       next = this.#queuedInputs.shift()
     ) {
       const nowUs = this.#currentContext.nowUs();
-      for (const effect of this.#raft.step({ ...next, nowUs })) this.#begin(effect);
+      // In Node 20, a key added after a leading spread gives each object a new hidden class.
+      for (const effect of this.#raft.step({ nowUs, ...next })) this.#begin(effect);
     }
     this.#isStepping = false;
   }

@@ -55,7 +55,7 @@ class HostRecordActor {
   receive(message: RecordActorMessage, context: Context): void {
     const input = this.#inputOf(message, context);
     if (input === null) return;
-    for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() })) {
+    for (const effect of this.#core.step({ nowUs: context.nowUs(), ...input })) {
       if (effect.type === 'forged') this.#logForgery(effect.from, effect.host);
       else context.effect(() => this.#dependencies.send(effect.to, encodeRecords(effect.message)));
     }

@@ -69,7 +69,7 @@ export class BulkStateActor {
   receive(message: BulkStateActorMessage, context: Context): void {
     const input = this.#inputOf(message);
     if (input === null) return;
-    for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() }))
+    for (const effect of this.#core.step({ nowUs: context.nowUs(), ...input }))
       this.#perform(effect, context);
   }
 
