@@ -14,7 +14,6 @@ import { saveNodeIdentity } from '../dist/src/identity/files.js';
 const COMMANDS = [
   ['--help'],
   ['status'],
-  ['status', '--agent', '127.0.0.1:0'],
   ['events'],
   ['vm', 'list'],
   ['completion', 'bash', 'migrate', ''],
@@ -56,6 +55,9 @@ writeFileSync(config, await startServer(directory));
 process.env = { DWCP_CONFIG: config };
 rmSync(dirname(CODE_CACHE), { recursive: true, force: true });
 for (const args of COMMANDS) await loadBundle().main(args);
+// Once more without an agent.
+process.env.DWCP_ADMIN_LISTEN = '127.0.0.1:0';
+await loadBundle().main(['status']);
 
 mkdirSync(CODE_CACHE, { recursive: true });
 const unfinished = join(CODE_CACHE, 'unfinished');

@@ -6,6 +6,7 @@ import type { Command } from 'commander';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
 import { CONFIG_DEFAULT_HELP, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
+import { NoAgentError } from '../agent/no-agent-error.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { Address } from '../util/input/address.ts';
 import type { JsonOption } from './output.ts';
@@ -44,8 +45,8 @@ export async function withAgent<T>(
     return await use(client);
   } catch (error) {
     // A mistake elsewhere in the file may be why the agent does not run.
-    const isUnreachable = error instanceof DwcpError && error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-    if (isUnreachable && configFile !== null) await loadConfig(configFile);
+    const isLocalAgent = options.agent === undefined && configFile !== null;
+    if (isLocalAgent && error instanceof NoAgentError) await loadConfig(configFile);
     throw error;
   } finally {
     client.close();

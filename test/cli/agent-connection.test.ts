@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { withAgent } from '../../src/cli/agent-connection.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 
 test('a mistake in the configuration stops a command only if it cannot reach the agent', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-connection-'));
@@ -28,6 +29,15 @@ link: { streams: many }
   await assert.rejects(
     withAgent({ config }, (client) => client.status()),
     { code: 'ERR_DWCP_CONFIG', message: /link\.streams/ },
+  );
+  const peerIsDown = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'host "b" does not answer');
+  await assert.rejects(
+    withAgent({ config }, () => Promise.reject(peerIsDown)),
+    peerIsDown,
+  );
+  await assert.rejects(
+    withAgent({ config, agent: '127.0.0.1:0' }, (client) => client.status()),
+    { code: 'ERR_DWCP_PEER_UNREACHABLE' },
   );
   write('nowhere');
   await assert.rejects(

@@ -4,6 +4,7 @@
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
+import { NoAgentError } from '../no-agent-error.ts';
 
 const ERROR_METADATA_KEY = 'dwcp-error-bin';
 /** An error travels in HTTP/2 headers, which hold 64 KiB in all. These bounds leave room for the encoding. */
@@ -75,15 +76,11 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
   if (error.code === status.UNAVAILABLE) {
     // gRPC appends "Resolution note:" even when the note is empty.
     const details = error.details.replace(/ Resolution note: *$/, '');
+    const what = `no agent answers at ${address}: ${details}`;
     const wasConnected = /^(?:Connection dropped|read ECONNRESET)/.test(details);
-    const hint = wasConnected
-      ? OUTCOME_UNKNOWN_HINT
-      : 'Start it with "dwcp agent --config FILE", or pass its address with --agent HOST:PORT.';
-    return new DwcpError(
-      'ERR_DWCP_PEER_UNREACHABLE',
-      `no agent answers at ${address}: ${details}`,
-      { hint, cause: error },
-    );
+    if (!wasConnected) return new NoAgentError(what, error);
+    const hint = OUTCOME_UNKNOWN_HINT;
+    return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, { hint, cause: error });
   }
   if (error.code === status.DEADLINE_EXCEEDED) {
     return new DwcpError('ERR_DWCP_TIMEOUT', `the agent at ${address} did not answer in time`, {
