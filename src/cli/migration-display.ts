@@ -3,24 +3,10 @@
  * or round.
  */
 
-import { describeHeldMigration } from '../agent/hold-text.ts';
+import { describeHeldMigration, PHASE_LABELS } from '../agent/migration-text.ts';
 import type { MigrationProgress, MigrationStatus, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
 import { createProgressBar } from './progress-bar.ts';
-
-/** The name that users see for each phase. The web UI has the same table in `views.js`. */
-export const PHASE_LABELS: Readonly<Record<MigrationProgress['phase'], string>> = {
-  preflight: 'preparing',
-  precopy: 'precopy',
-  stopAndCopy: 'final copy',
-  committing: 'switchover',
-  postcopy: 'postcopy',
-  verifying: 'verifying',
-  completed: 'done',
-  failed: 'failed',
-  cancelled: 'cancelled',
-  outcomeUnknown: 'outcome unknown',
-};
 
 export interface MigrationDisplay {
   update(progress: MigrationProgress): void;

@@ -5,7 +5,7 @@
 import type { MigrationStatus } from '../../api.ts';
 import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
-import { describeHeldMigration } from '../hold-text.ts';
+import { describeHeldMigration } from '../migration-text.ts';
 
 const STALL_THRESHOLD_MS = 10_000;
 /**

@@ -7,6 +7,7 @@ import type { GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import { healthOf } from '../health.ts';
 import { clusterVms } from '../inventory.ts';
+import { describeStep } from '../migration-text.ts';
 import { isUnreachable } from '../vm-problems.ts';
 import { MigrationSummarizer, type MigrationSummary } from './migration-summarizer.ts';
 import type { OtherHosts } from './other-hosts.ts';
@@ -148,7 +149,9 @@ function migrationDocument(migration: MigrationStatus, summary: MigrationSummary
     to,
     side,
     phase,
+    step: describeStep(migration),
     isWaiting: migration.isWaiting,
+    isFinished: !isUnfinished(migration),
     round,
     reason,
     ...summary,

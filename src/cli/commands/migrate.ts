@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { mismatchErrorOf } from '../../actors/migration/comparison.ts';
-import { describeHeldMigration } from '../../agent/hold-text.ts';
+import { describeHeldMigration } from '../../agent/migration-text.ts';
 import type { MigrationProgress, MigrationReceipt, MovedDisk } from '../../api.ts';
 import { describeThrottle } from '../../protocols/migration/throttle-meter.ts';
 import { formatBytes } from '../../util/units.ts';

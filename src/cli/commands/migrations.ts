@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
+import { describeStep } from '../../agent/migration-text.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { describeHeldMigrations, PHASE_LABELS } from '../migration-display.ts';
+import { describeHeldMigrations } from '../migration-display.ts';
 import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -18,7 +19,7 @@ export function addMigrationsCommand(program: Command): void {
       each.migrationId,
       each.guest,
       `${each.from} -> ${each.to}`,
-      each.isWaiting ? 'waiting' : each.hold?.isHolding ? 'holding' : PHASE_LABELS[each.phase],
+      describeStep(each),
       String(each.round),
       formatBytes(each.remainingBytes),
       each.maxBandwidth === 0 ? '-' : formatRate(each.maxBandwidth),

@@ -93,11 +93,11 @@ test('a request with a foreign Host header gets 400 and no data, on every route'
 });
 
 test('a view is served as JSON for a .json path or a JSON Accept header, and otherwise as HTML', async () => {
-  const [migration] = JSON.parse((await ask('/moves.json')).body) as {
-    vm: string;
-    phase: string;
-  }[];
-  assert.deepEqual([migration?.vm, migration?.phase], ['vm1', 'precopy']);
+  const [migration] = JSON.parse((await ask('/moves.json')).body) as Record<string, unknown>[];
+  assert.deepEqual(
+    ['vm', 'phase', 'step', 'isFinished'].map((field) => migration?.[field]),
+    ['vm1', 'precopy', 'precopy', false],
+  );
   const byHeader = await ask('/vms', { accept: 'application/json' });
   assert.equal((JSON.parse(byHeader.body) as { owner: string }[])[0]?.owner, 'a');
   const html = await ask('/vms', { accept: 'text/html' });

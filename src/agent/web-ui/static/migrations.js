@@ -4,17 +4,6 @@ import { bytes, rate } from '/page/format.js';
 import { badge, filterBox, html, table } from '/page/table.js';
 import { vmLink } from '/page/vms.js';
 
-/** The same names as the command line prints: see `PHASE_LABELS` in src/cli/migration-display.ts. */
-const UNFINISHED_PHASE_LABELS = {
-  preflight: 'preparing',
-  precopy: 'precopy',
-  stopAndCopy: 'final copy',
-  committing: 'switchover',
-  postcopy: 'postcopy',
-  verifying: 'verifying',
-  outcomeUnknown: 'outcome unknown',
-};
-
 export function drawMigrations(page) {
   const filter = page.query.get('filter');
   return html`<div class="bar"><h1>Migrations</h1>${filterBox(page)}</div>
@@ -26,7 +15,7 @@ export function drawMigrations(page) {
 
 /** One for each migration, as its source reports it. If that does not answer, less is known. */
 export function runningMigrations({ list }) {
-  const reported = list('moves').filter(({ phase }) => phase in UNFINISHED_PHASE_LABELS);
+  const reported = list('moves').filter(({ isFinished }) => !isFinished);
   const migrations = reported.filter(({ side }) => side === 'source');
   const lacks = (vm) => !migrations.some((each) => each.vm === vm && !each.isWaiting);
   migrations.push(...reported.filter(({ side, vm }) => side !== 'source' && lacks(vm)));
@@ -53,7 +42,7 @@ export function runningTable(migrations, { button }, filter) {
     columns: [
       ['VM', ({ vm }) => vmLink(vm), 'name'],
       ['Hosts', ({ from, to }) => `${from} → ${to}`, 'short'],
-      ['Step', step],
+      ['Step', stepBadge],
       ['Progress', progress, 'sentence'],
       ['Guest writes', writes, 'number'],
       ['Throughput', (each) => (isCopying(each) ? rate(each.goodputBytesPerSec) : null), 'number'],
@@ -66,10 +55,9 @@ export function runningTable(migrations, { button }, filter) {
   });
 }
 
-function step({ phase, round, hold, isWaiting }) {
-  if (isWaiting) return badge('waiting');
-  if (hold?.isHolding) return badge('holding', 'warning');
-  const label = UNFINISHED_PHASE_LABELS[phase] ?? 'migrating';
+function stepBadge({ step = 'migrating', phase, round, hold, isWaiting }) {
+  if (isWaiting) return badge(step);
+  if (hold?.isHolding) return badge(step, 'warning');
   const roundSuffix = phase === 'precopy' && round > 0 ? `, round ${round}` : '';
-  return badge(label + roundSuffix, phase === 'outcomeUnknown' ? 'bad' : 'busy');
+  return badge(step + roundSuffix, phase === 'outcomeUnknown' ? 'bad' : 'busy');
 }
