@@ -11,7 +11,7 @@ export interface ClusterVm {
   /**
    * As on the VM's host, or `migrating`, or `stopped`, or `off` if it may start by itself. It is `unreachable` if that host is down or
    * cut off, and `unknown` if it gave no answer or has lost track of the VM. In both cases the VM
-   * may still run.
+   * may still run. A VM that migrates while it is stopped keeps its state, and has `movingTo`.
    */
   readonly state:
     | GuestStatus['state']
@@ -96,10 +96,10 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
     node.mayStartByItself?.(vm) && !definitionsByVm.get(vm)?.isUnconfirmed ? 'off' : 'stopped';
   const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
     if (downHosts.has(owner.owner)) return 'unreachable';
+    const isOff = !guest && guestsByHost.has(owner.owner) && !node.mayStillRun?.(owner.vm);
+    if (isOff) return offStateOf(owner.vm);
     if (owner.movingTo !== null && guest?.state !== 'outcomeUnknown') return 'migrating';
-    if (guest !== undefined) return guest.state;
-    const isOff = guestsByHost.has(owner.owner) && !node.mayStillRun?.(owner.vm);
-    return isOff ? offStateOf(owner.vm) : 'unknown';
+    return guest?.state ?? 'unknown';
   };
   const waitReasonsByVm = new Map(
     node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]),

@@ -14,9 +14,9 @@ function ranOnB(): Scene {
   return scene;
 }
 
-function listedState({ log, known }: Scene) {
+function listedState({ log, known }: Scene, movingTo: string | null = null) {
   const node = Object.assign(new FakeNode(), {
-    ownerList: log.list().map((entry) => ({ ...entry, movingTo: null })),
+    ownerList: log.list().map((entry) => ({ ...entry, movingTo })),
     mayStillRun: (vm: string) => mayStillRun(vm, known),
     mayStartByItself: (vm: string) => mayStartByItself(vm, known),
   });
@@ -48,4 +48,12 @@ test('a VM that a failover or autostart may boot is listed as off, and never as 
     assert.ok(scene.log.apply({ type: 'unregister', vm: 'v', host: 'b', epoch: 1 }).ok);
     assert.equal(mayStartByItself('v', scene.known), means === 'hasAutostart');
   }
+});
+
+test('a VM that migrates while it is stopped is listed as stopped', () => {
+  const scene = ranOnB();
+  assert.equal(listedState(scene, 'a'), 'migrating');
+  assert.ok(scene.log.apply({ type: 'unregister', vm: 'v', host: 'b', epoch: 1 }).ok);
+  assert.ok(scene.log.apply({ type: 'register', vm: 'v', host: 'b', staysStopped: true }).ok);
+  assert.equal(listedState(scene, 'a'), 'stopped');
 });

@@ -98,7 +98,8 @@ export function vmTable(vms, { may, go }, details = [], filter = null) {
 
 function vmState({ state, movingTo, isUnconfirmed, waitsFor, problems }) {
   if (waitsFor) return badge('should run', 'bad', waitsFor);
-  const name = state === 'migrating' ? `migrating to ${movingTo}` : (STATE_NAMES[state] ?? state);
+  let name = state === 'migrating' ? `migrating to ${movingTo}` : (STATE_NAMES[state] ?? state);
+  if (movingTo && isStopped({ state })) name += `, migrating to ${movingTo}`;
   if (problems)
     return badge(`${name}, needs attention`, 'bad', problems.map(({ text }) => text).join('\n'));
   const kind = state === 'migrating' ? 'busy' : (STATE_KINDS[state] ?? 'warning');
