@@ -31,3 +31,15 @@ test('a VM that migrates away is not logged as stopped', () => {
   assert.match(String(journalOf(is(running), is(null))), /is running.*has stopped/);
   assert.equal(journalOf(is(running), is({ ...running, migrationId: 'm' }), is(null)).length, 1);
 });
+
+test('a pause is logged unless the VM ends right after it', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const is = (status: object | null) => ({ type: 'guest', guest: 'web', status });
+  const paused = is({ state: 'paused', pid: 7, migrationId: null });
+  const journals = [journalOf(paused), journalOf(paused, is(null))];
+  t.mock.timers.tick(60_000);
+  assert.deepEqual(journals, [
+    ['<6>VM "web": is paused on this host as process 7'],
+    ['<6>VM "web": has stopped on this host, or was released'],
+  ]);
+});

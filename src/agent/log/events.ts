@@ -5,6 +5,8 @@ import type { GuestStatus, MigrationStatus, NodeEvent } from '../../api.ts';
 
 /** An ended migration may be published again, so its phase is remembered for a while. */
 const TRACKED_MIGRATIONS_MAX = 4_096;
+/** A domain that shuts down counts as paused until its QEMU has exited. */
+const PAUSE_REPORT_DELAY_MS = 5_000;
 
 /** Logs until the node stops. */
 export function logEvents(node: Pick<DwcpNode, 'events$' | 'guests'>, logger: Logger): void {
@@ -37,9 +39,15 @@ class EventLog {
     if ((current ?? previous)?.migrationId !== null) return;
     if (current === null) this.#logger.info({ vm }, 'has stopped on this host, or was released');
     else if (current.state === previous?.state && current.pid === previous.pid) return;
-    else if (current.state === 'running' || current.state === 'paused') {
-      this.#logger.info({ vm }, `is ${current.state} on this host as process ${current.pid}`);
-    }
+    else if (current.state === 'running') this.#logIfStill(vm, current);
+    else if (current.state === 'paused')
+      setTimeout(() => this.#logIfStill(vm, current), PAUSE_REPORT_DELAY_MS).unref();
+  }
+
+  #logIfStill(vm: string, { state, pid }: GuestStatus): void {
+    const now = this.#guests.get(vm);
+    if (now?.state === state && now.pid === pid)
+      this.#logger.info({ vm }, `is ${state} on this host as process ${pid}`);
   }
 
   #logMigrationPhase(status: MigrationStatus): void {
