@@ -27,7 +27,7 @@ export async function setAddresses(
     peers = (await client.status()).peers.filter(({ id }) => addresses.has(id));
     return peers.every(({ connected }) => connected);
   };
-  process.stderr.write('stored the addresses; waiting for the hosts to connect\n');
+  process.stderr.write('waiting for the hosts to connect\n');
   if (!(await awaitAgent(options, CONNECT_TIMEOUT_MS, areConnected))) process.exitCode = 1;
   printResult(options, peers, peers.map(describePeer).join('\n'));
 }
