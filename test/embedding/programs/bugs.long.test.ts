@@ -2,12 +2,12 @@
 import '../../../sim/tripwires.ts';
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { arbitraries, type ClusterScenario, simulateCluster } from '../../../sim/index.ts';
 import { fc } from '../../util/fast-check.ts';
-import { BUGS, type Bug, IMAGES, USAGE } from './bugs.ts';
+import { BUGS, type Bug, IMAGES } from './bugs.ts';
 
 const DIST = fileURLToPath(new URL('../../../', import.meta.url));
 const PLANS = arbitraries.faultPlan({ hosts: 3, clients: 0, durationUs: 5_000_000 });
@@ -24,7 +24,7 @@ async function plant(
 ): Promise<ClusterScenario<unknown>> {
   const copy = mkdtempSync(join(DIST, '../build/planted-'));
   context.after(() => rmSync(copy, { recursive: true }));
-  for (const directory of ['examples/addresses', 'test/embedding/programs']) {
+  for (const directory of ['examples/service', 'test/embedding/programs']) {
     cpSync(join(DIST, directory), join(copy, directory), { recursive: true });
   }
   let code = readFileSync(join(copy, file), 'utf8');
@@ -33,7 +33,8 @@ async function plant(
     code = code.replace(before, after);
   }
   writeFileSync(join(copy, file), code);
-  return (await import(join(copy, file === IMAGES ? IMAGES : USAGE))).scenario;
+  const module = file === IMAGES ? IMAGES : join(dirname(file), 'scenario.js');
+  return (await import(join(copy, module))).scenario;
 }
 
 for (const bug of BUGS) {

@@ -9,10 +9,16 @@ export interface Bug {
   readonly symptom: RegExp;
 }
 
-const AGENT = 'examples/addresses/agent.js';
-const ALLOCATOR = 'examples/addresses/allocator.js';
-export const USAGE = 'test/embedding/programs/usage.js';
+const SERVICE = 'examples/service';
+const AGENT = 'test/embedding/programs/addresses/agent.js';
+const ALLOCATOR = 'test/embedding/programs/addresses/allocator.js';
 export const IMAGES = 'test/embedding/programs/images.js';
+
+const ADD_INCREMENTS = `
+  const sums = (await usage(node).get(node.id))?.value ?? {};
+  for (const [tenant, seconds] of Object.entries(totals))
+    sums[tenant] = (sums[tenant] ?? 0) + seconds - (reported[tenant] ?? 0);
+  await usage(node).put(node.id, sums);`;
 
 const FREE_UNUSED = `
   const vms = node.owners().map(({ vm }) => vm);
@@ -21,6 +27,51 @@ const FREE_UNUSED = `
   table.list().then((all) => Promise.all(all.map(free))).catch(() => {});`;
 
 export const BUGS: readonly Bug[] = [
+  {
+    name: 'simulation finds a service that checks a quota without a compare-and-set',
+    file: `${SERVICE}/account.js`,
+    edits: [['ifRevision: tenantRevision', '']],
+    symptom: /two users were given|than its quota|than they ordered/,
+  },
+  {
+    name: 'simulation finds a service that creates a second VM for a repeated request',
+    file: `${SERVICE}/account.js`,
+    edits: [['order.key === key', 'false']],
+    symptom: /than they ordered/,
+  },
+  {
+    name: 'simulation finds a service that takes a failed stop for a stopped VM',
+    file: `${SERVICE}/controller.js`,
+    edits: [[/return (this.#node.vms.stop.*);/, 'await $1.catch(() => {});']],
+    symptom: /is deleted, and runs|than its quota|other VMs run/,
+  },
+  {
+    name: 'simulation finds a service that repeats an increment of a bill',
+    file: `${SERVICE}/meter.js`,
+    edits: [
+      ['let reported;', 'let reported = counted;'],
+      ['await usage(node).put(node.id, totals);', ADD_INCREMENTS],
+    ],
+    symptom: /billed (more|less) than the journal has/,
+  },
+  {
+    name: 'simulation finds a service that renames its journal without fsync',
+    file: `${SERVICE}/meter.js`,
+    edits: [['flush: true', '']],
+    symptom: /JSON|billed more than the journal has/,
+  },
+  {
+    name: 'simulation finds a service whose feed hides a gap',
+    file: `${SERVICE}/feed.js`,
+    edits: [['response.write(RESET)', '']],
+    symptom: /the feed/,
+  },
+  {
+    name: 'simulation finds a service that exits on a timeout',
+    file: `${SERVICE}/meter.js`,
+    edits: [['error instanceof DwcpError', "$& && error.code !== 'ERR_DWCP_TIMEOUT'"]],
+    symptom: /agent: .*timed out/,
+  },
   {
     name: 'simulation finds an agent that keeps the routes of VMs that left while it was down',
     file: AGENT,
@@ -57,18 +108,6 @@ export const BUGS: readonly Bug[] = [
     file: ALLOCATOR,
     edits: [['clearInterval(announcing)', 'node.guests()']],
     symptom: /two controllers/,
-  },
-  {
-    name: 'simulation finds a usage counter that counts a retry twice',
-    file: USAGE,
-    edits: [['now?.value.lastCharge === lastCharge', 'false']],
-    symptom: /counted twice/,
-  },
-  {
-    name: 'simulation finds an agent that exits on a timeout',
-    file: USAGE,
-    edits: [['error.isRetryable', "error.isRetryable && error.code !== 'ERR_DWCP_TIMEOUT'"]],
-    symptom: /agent: .*timed out/,
   },
   {
     name: 'simulation finds an image distributor that writes an image in place',

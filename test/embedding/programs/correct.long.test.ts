@@ -1,10 +1,11 @@
-/** Both programs pass under default faults, and repeat exactly. `dwcp sim run` takes them for more seeds. */
+/** The programs pass under default faults, and repeat exactly. `dwcp sim run` takes them for more seeds. */
 import '../../../sim/tripwires.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { scenario as service } from '../../../examples/service/scenario.ts';
 import { type ClusterScenario, simulateCluster } from '../../../sim/index.ts';
+import { scenario as addresses } from './addresses/scenario.ts';
 import { scenario as images } from './images.ts';
-import { scenario as usage } from './usage.ts';
 
 const SEEDS = [1, 4];
 
@@ -20,5 +21,6 @@ function passes<Fakes>(name: string, scenario: ClusterScenario<Fakes>): void {
   });
 }
 
-passes('the address allocator', usage);
+passes('the VM service', service);
+passes('the address allocator', addresses);
 passes('the image distributor', images);

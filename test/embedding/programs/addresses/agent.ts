@@ -1,8 +1,8 @@
-/** Routes each VM's address on the host that runs it. main.ts runs this on real hosts, scenario.ts on simulated ones. */
+/** Routes each VM's address on the host that runs it. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DwcpError, type DwcpNode } from 'dwcp';
-import { requestAddress } from './allocator.js';
-import type { Network } from './network.js';
+import { requestAddress } from './allocator.ts';
+import type { Network } from './network.ts';
 
 export function routeVms(node: DwcpNode, network: Network): void {
   // No signal is aborted for a VM that left while no agent ran, or that was still on its way here.

@@ -9,7 +9,7 @@ import {
   type Lease,
 } from 'dwcp';
 import protobuf from 'protobufjs';
-import type { Network } from './network.js';
+import type { Network } from './network.ts';
 
 type Request = { vm: string };
 /** An empty address means "ask again". */

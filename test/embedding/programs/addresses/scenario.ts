@@ -1,11 +1,12 @@
-/** The agent on three simulated hosts: npx dwcp sim run scenario.js --seeds 1..200 */
+/** Gives each VM an address. It has what examples/service lacks: `eachVm`, an actor and fakes. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DwcpError, type DwcpNode, memoryGuest } from 'dwcp';
 import type { ClusterScenario } from 'dwcp/sim';
-import { routeVms } from './agent.js';
-import { allocator, assignments } from './allocator.js';
-import type { Network } from './network.js';
+import { defer, lastValueFrom, retry } from 'rxjs';
+import { routeVms } from './agent.ts';
+import { allocator, assignments } from './allocator.ts';
+import type { Network } from './network.ts';
 
 /** The kernels and the router of a site. */
 export class Site {
@@ -83,12 +84,9 @@ export const scenario: ClusterScenario<Site> = {
       await sleep(step < 30 ? 200 : 5000);
     }
     // An allocator that refused every VM would break no other rule.
-    for (let attempt = 0; ; attempt += 1) {
-      const node = anyOf(cluster.nodes());
-      if (node && (await succeeds(start(node, `last${attempt}`)))) return;
-      assert(attempt < 20, 'no VM gets an address after the faults');
-      await sleep(1000);
-    }
+    let attempt = 0;
+    const last = defer(() => start(anyOf(cluster.nodes()) as DwcpNode, `last${attempt++}`));
+    await lastValueFrom(last.pipe(retry({ count: 20, delay: 1000 })));
   },
   invariant(nodes, site) {
     assert.equal(
