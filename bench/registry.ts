@@ -2,6 +2,7 @@ import { DwcpError } from '../src/util/errors.ts';
 import { pbftBench } from './consensus/pbft.ts';
 import { raftBench } from './consensus/raft.ts';
 import type { Bench } from './document.ts';
+import { documentsBench } from './embedding/documents.ts';
 import { embeddingBench } from './embedding/embedding.ts';
 import { encodingBench } from './encoding.ts';
 import { fleetBench } from './fleet/fleet.ts';
@@ -31,6 +32,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     forecastBench,
     placementBench,
     embeddingBench,
+    documentsBench,
     simBench,
   ].map((bench) => [bench.name, bench]),
 );
