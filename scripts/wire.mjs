@@ -62,6 +62,12 @@ function $defineLazily(scope, name, make) {
 }
 `;
 
+const COPY_FIELDS = `
+function $copyFields(message, properties) {
+    for (const [key, value] of $Object.entries(properties)) if (value != null && key !== "__proto__") message[key] = value;
+}
+`;
+
 async function classes() {
   const code = await promisify(pbjs.main)([
     ...['--target', 'static-module', '--wrap', 'esm', '--force-number', '--path', protoDirectory],
@@ -70,7 +76,10 @@ async function classes() {
     ...protoFiles,
   ]);
   const definition = /^ {4}dwcp\.(\w+) = \((function\(\) \{$.*?^ {4}\})\)\(\);/gms;
-  return code.replace(definition, '    $$defineLazily(dwcp, "$1", $2);') + DEFINE_LAZILY;
+  // Every constructor has the same loop over its argument, and each command would read all of them.
+  const copyLoop = /for \(let keys = \$Object\.keys\(properties\).*\n.*\n.*;/g;
+  const lazy = code.replace(definition, '    $$defineLazily(dwcp, "$1", $2);');
+  return patch(lazy, copyLoop, '$copyFields(this, properties);') + DEFINE_LAZILY + COPY_FIELDS;
 }
 
 function patch(text, pattern, replacement) {
