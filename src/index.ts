@@ -66,7 +66,7 @@ export type {
   StateSummary,
 } from './ports/group/shared-state.ts';
 export type { DiskCopyOptions, DiskDescription, DiskPolicy } from './ports/guest-description.ts';
-export type { ProcessKind, RunningKind as GuestKind } from './ports/guest-kinds.ts';
+export type { GuestKind, ProcessKind } from './ports/guest-kinds.ts';
 export type {
   GuestHandle,
   MemoryPath,
@@ -130,7 +130,12 @@ export type {
   ShutdownStage,
 } from './ports/shutdown.ts';
 export type { TransferProfile } from './ports/transfer-profile.ts';
-export type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
+export type {
+  CongestionControl,
+  DialledAddress,
+  HostPort,
+  PageClasses,
+} from './ports/transport.ts';
 export type { ReportedVmProblem, VmProblemCause } from './ports/vm-problems.ts';
 export type { NetworkSettings, QemuAllowed, QemuBinary } from './ports/vmm/host.ts';
 export type {

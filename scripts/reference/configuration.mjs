@@ -54,6 +54,7 @@ const SECTIONS = {
     'libvirt.allow.paths':
       "Files, devices and directories that [another host's domain](../how-to/libvirt-allow-list.md) may use, besides libvirt's own.",
     'libvirt.allow.servers': 'The servers of its network disks. A final `*` matches any ending.',
+    'libvirt.allow.subnets': 'The subnets in which its routed taps may have addresses and routes.',
     'libvirt.allow.features': 'The risky kinds of device that such a domain may have.',
     'libvirt.allow.trustedFiles':
       "Files of this host that configure such a domain, such as Ceph's.",

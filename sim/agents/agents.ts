@@ -1,7 +1,7 @@
 import { type SpawnedNode, spawnNode } from '../../src/actors/assembly/spawn.ts';
 import type { PeerAddress } from '../../src/api.ts';
 import { StoppedHypervisor } from '../../src/hypervisors/stopped/hypervisor.ts';
-import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
+import type { Guest, Hypervisor, MigratedKind } from '../../src/ports/hypervisor.ts';
 import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { isTemporaryRecord } from '../../src/storage/records.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
@@ -151,7 +151,7 @@ export class SimAgents {
       this.#options;
     const { stoppedVms = simStoppedVmHost } = this.#options;
     const peers = this.peersOf(host);
-    const hypervisors = new Map<GuestKind, Hypervisor>([
+    const hypervisors = new Map<MigratedKind, Hypervisor>([
       ['memory', new MemoryHypervisorModel(guests)],
       ['qemu', simQemuHypervisor(guests)],
       ['stopped', new StoppedHypervisor({ host: stoppedVms(host), clock: host.clock })],

@@ -2,7 +2,7 @@
 import type { ActorRef } from '../../src/actors/host/system.ts';
 import type { NodeMessage } from '../../src/actors/node/node.ts';
 import type { ClaimReceipt, MigrationReceipt } from '../../src/api.ts';
-import type { GuestKind } from '../../src/ports/hypervisor.ts';
+import type { MigratedKind } from '../../src/ports/hypervisor.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { GuestWrites } from '../checkers/guest-writes.ts';
 import { HeldCopies } from '../checkers/held-copies.ts';
@@ -27,7 +27,7 @@ import { SLOW, SLOW_EVERY, SlowMigrations } from './slow-migrations.ts';
 
 export const SLOTS: readonly {
   readonly name: string;
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   readonly pages: number;
 }[] = [
   { name: 'vm-m', kind: 'memory', pages: 64 },

@@ -5,7 +5,7 @@
  * so a VM costs no events.
  */
 
-import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
+import type { GuestReference, MigratedKind } from '../../src/ports/hypervisor.ts';
 import type { ParkingProgress } from '../../src/ports/storage-handover.ts';
 import type { SimHost } from '../world/world.ts';
 import type { SimRamFile } from './direct/ram-file.ts';
@@ -14,7 +14,7 @@ import type { GuestInstance, GuestLog } from './guest-log.ts';
 import { SimMemory } from './memory.ts';
 
 export interface GuestProcessOptions {
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   readonly vm: string;
   readonly host: SimHost;
   readonly log: GuestLog;
@@ -45,7 +45,7 @@ const OPERATIONS_PER_DISK_WRITE = 4;
 const OPERATIONS_PER_DISK_READ = 8;
 
 export class GuestProcess implements GuestInstance {
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   readonly vm: string;
   readonly instance: number;
   readonly epoch: number;

@@ -3,7 +3,7 @@
  * them.
  */
 
-import type { Guest, GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
+import type { Guest, GuestReference, MigratedKind } from '../../src/ports/hypervisor.ts';
 import type { OnProgress } from '../../src/ports/vmm/progress.ts';
 import {
   type Completion,
@@ -182,7 +182,7 @@ export class HostGuests {
 
   /** Kills the guests that earlier attempts left behind, except those in `keep`. */
   removeOrphans(
-    kind: GuestKind,
+    kind: MigratedKind,
     keep: ReadonlySet<string>,
     done: Completion<readonly string[]>,
   ): void {

@@ -2,7 +2,7 @@
 
 import type { DwcpNode } from '../api/node.ts';
 import type { GuestStatus, VmOwner } from '../api.ts';
-import type { GuestKind } from '../ports/guest-kinds.ts';
+import type { MigratedKind } from '../ports/guest-kinds.ts';
 import type { VmSurvival } from '../ports/vms.ts';
 import { isUnreachable, type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
@@ -26,7 +26,7 @@ export interface ClusterVm {
   readonly lastHost?: string;
   readonly movingTo: string | null;
   readonly epoch: number | null;
-  readonly kind: GuestKind | null;
+  readonly kind: MigratedKind | null;
   readonly memoryBytes: number | null;
   readonly isDefined: boolean;
   readonly autostart: boolean;
@@ -51,7 +51,7 @@ export interface HostReports {
 interface DefinedVm {
   readonly vm: string;
   /** Absent for a libvirt domain. */
-  readonly spec?: { readonly kind: GuestKind };
+  readonly spec?: { readonly kind: MigratedKind };
   readonly memoryBytes: number;
   readonly autostart?: boolean;
   readonly isUnconfirmed?: boolean;

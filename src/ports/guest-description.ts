@@ -1,12 +1,12 @@
 /** What a migration's source tells its destination about a VM, and the options that shape it. */
 
-import type { GuestKind } from './guest-kinds.ts';
+import type { MigratedKind } from './guest-kinds.ts';
 import type { Launch } from './vmm/launch-data.ts';
 import type { LoggedVolumes } from './volumes.ts';
 
 /** `L` is the launch data of the VM's kind. Launch data that enters a host is parsed by its kind. */
 export interface GuestDescription<L extends Launch = Launch> {
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   readonly name: string;
   readonly memoryBytes: number;
   readonly pageBytes: number;

@@ -7,11 +7,11 @@
  */
 export const GUEST_KINDS = ['memory', 'qemu', 'libvirt', 'stopped'] as const;
 /** A VM of any kind is `stopped` while it migrates without a process. */
-export type GuestKind = (typeof GUEST_KINDS)[number];
+export type MigratedKind = (typeof GUEST_KINDS)[number];
 /** `memory` is the built-in test VM, and `libvirt` is a QEMU that libvirt runs. */
-export type RunningKind = Exclude<GuestKind, 'stopped'>;
+export type GuestKind = 'memory' | 'qemu' | 'libvirt';
 /** The kinds in the public API, on which programs may switch. A domain is a `qemu` there. */
-export type ProcessKind = Exclude<RunningKind, 'libvirt'>;
+export type ProcessKind = Exclude<GuestKind, 'libvirt'>;
 
 export interface GuestAbilities {
   /** The VM can run at its destination before all of its memory has arrived. */
@@ -24,7 +24,7 @@ export interface GuestAbilities {
   readonly canReattach: boolean;
 }
 
-export const ABILITIES_BY_GUEST_KIND: Readonly<Record<GuestKind, GuestAbilities>> = {
+export const ABILITIES_BY_GUEST_KIND: Readonly<Record<MigratedKind, GuestAbilities>> = {
   memory: { postcopy: false, canReattach: true },
   qemu: { postcopy: true, canReattach: false },
   libvirt: { postcopy: false, canReattach: false },

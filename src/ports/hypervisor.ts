@@ -16,7 +16,7 @@
 
 import type { Completion } from '../util/errors.ts';
 import type { GuestDescription } from './guest-description.ts';
-import type { GuestKind, ProcessKind } from './guest-kinds.ts';
+import type { MigratedKind, ProcessKind } from './guest-kinds.ts';
 import type { Guest, GuestReference } from './hypervisor/guest.ts';
 import type { IncomingGuest, IncomingOptions } from './hypervisor/incoming.ts';
 import type { IncomingEndpoint } from './vmm/endpoint.ts';
@@ -27,10 +27,10 @@ export type * from './hypervisor/guest.ts';
 export type * from './hypervisor/handle.ts';
 export type * from './hypervisor/incoming.ts';
 export type * from './hypervisor/outgoing.ts';
-export type { GuestKind, IncomingEndpoint, ProcessKind };
+export type { IncomingEndpoint, MigratedKind, ProcessKind };
 
 export interface Hypervisor {
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   /**
    * Takes over a running or frozen VM that an earlier agent process left. Null means that the
    * kernel knows its process to be gone. After any error, the process may be alive.

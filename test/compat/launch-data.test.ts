@@ -4,13 +4,13 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { encodeLaunch, parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import { pickDiskDescription } from '../../src/hypervisors/vmm/disk-parameters.ts';
-import type { GuestKind } from '../../src/ports/hypervisor.ts';
+import type { MigratedKind } from '../../src/ports/hypervisor.ts';
 import { endpointSchema } from '../../src/ports/vmm/endpoint.ts';
 import { EMPTY_LAUNCH, type Launch } from '../../src/ports/vmm/launch-data.ts';
 import { filterRecord } from '../../src/protocols/vmm/settings.ts';
 
 interface SavedMigration {
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   readonly launch: Launch;
   readonly endpoint: object;
 }

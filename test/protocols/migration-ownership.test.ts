@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { GuestKind } from '../../src/ports/hypervisor.ts';
+import type { MigratedKind } from '../../src/ports/hypervisor.ts';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { fc } from '../util/fast-check.ts';
@@ -78,7 +78,7 @@ function firsts(count: number): number[] {
   return new Array<number>(count).fill(0);
 }
 
-const guestKinds = fc.constantFrom<GuestKind>('memory', 'qemu');
+const guestKinds = fc.constantFrom<MigratedKind>('memory', 'qemu');
 const verifyModes = fc.constantFrom<VerifyMode>('after', 'strict', 'off');
 
 describe('a migrating VM', () => {

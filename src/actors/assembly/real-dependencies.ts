@@ -21,7 +21,7 @@ import { realStoppedVmHost } from '../../hypervisors/stopped/real/host.ts';
 import { committableWithHugePagesBytes } from '../../hypervisors/vmm/host/free-memory.ts';
 import { allocateFile } from '../../native.ts';
 import type { LocalLibvirt } from '../../ports/domains.ts';
-import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
+import type { Hypervisor, MigratedKind } from '../../ports/hypervisor.ts';
 import type { RaftLog } from '../../protocols/raft/log-storage.ts';
 import { DiskReserve } from '../../storage/disk-reserve.ts';
 import { openEraDisk } from '../../storage/era-disk.ts';
@@ -91,7 +91,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
       threads: options.threads,
       diskReferences: options.diskReferences,
     }),
-    hypervisors: new Map<GuestKind, Hypervisor>([
+    hypervisors: new Map<MigratedKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir, memoryOvercommit })],
       ['qemu', withMountChecks(qemuHypervisor(options), dataDir)],
       ['libvirt', withMountChecks(libvirt, dataDir)],

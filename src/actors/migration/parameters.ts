@@ -4,7 +4,7 @@
  */
 
 import type { MigrateOptions } from '../../api.ts';
-import { ABILITIES_BY_GUEST_KIND, type GuestKind } from '../../ports/guest-kinds.ts';
+import { ABILITIES_BY_GUEST_KIND, type MigratedKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { Guarded } from '../../ports/lease.ts';
 import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
@@ -157,7 +157,7 @@ function launchConfigTooLargeError(
 }
 
 function postcopyRefusal(
-  kind: GuestKind,
+  kind: MigratedKind,
   options: MigrateOptions,
   hasDisks: boolean,
 ): DwcpError | null {

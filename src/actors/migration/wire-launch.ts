@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { z } from 'zod';
 import { pickDiskDescription } from '../../hypervisors/vmm/disk-parameters.ts';
 import { hasVolumeName } from '../../hypervisors/vmm/volumes/schemas.ts';
-import type { DiskDescription, GuestKind } from '../../ports/hypervisor.ts';
+import type { DiskDescription, MigratedKind } from '../../ports/hypervisor.ts';
 import { domainLaunchSchema } from '../../ports/libvirt/launch-data.ts';
 import { qemuLaunchSchema } from '../../ports/qemu/launch-data.ts';
 import { stoppedLaunchSchema } from '../../ports/stopped-vm.ts';
@@ -15,7 +15,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { formatValue } from '../../util/input/invalid.ts';
 import { mainIssueOf, PARSE_OPTIONS } from '../../util/input/validate.ts';
 
-const SCHEMA_BY_KIND: Readonly<Record<GuestKind, z.ZodType<Launch>>> = {
+const SCHEMA_BY_KIND: Readonly<Record<MigratedKind, z.ZodType<Launch>>> = {
   memory: launchSchema,
   qemu: qemuLaunchSchema,
   libvirt: domainLaunchSchema,
@@ -28,13 +28,13 @@ const HINT_BY_PART: Readonly<Record<PropertyKey, string>> = {
   namedFiles: 'Shorten long backing chains.',
 };
 
-export function encodeLaunch(kind: GuestKind, launch: Launch): string {
+export function encodeLaunch(kind: MigratedKind, launch: Launch): string {
   return JSON.stringify({ ...launch, ...(kind === 'qemu' && QEMU_LAUNCH_FOR_0_3_0) });
 }
 
 /** Throws `ERR_DWCP_PROTOCOL` if a part is missing or malformed, or if the copied disks are not `disks`. */
 export function parseLaunch(
-  kind: GuestKind,
+  kind: MigratedKind,
   value: unknown,
   disks: readonly DiskDescription[] = [],
 ): Launch {

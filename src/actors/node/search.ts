@@ -3,7 +3,7 @@
  * running, so its name and ownership stay untouched until it responds or exits.
  */
 
-import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
+import type { Guest, GuestReference, Hypervisor, MigratedKind } from '../../ports/hypervisor.ts';
 import type { ArrivalRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { NodeView } from '../view/view.ts';
@@ -133,4 +133,4 @@ function findUnresponsiveGuest(
   findGuest(hypervisors, unresponsive.reference, done);
 }
 
-export type Hypervisors = ReadonlyMap<GuestKind, Hypervisor>;
+export type Hypervisors = ReadonlyMap<MigratedKind, Hypervisor>;

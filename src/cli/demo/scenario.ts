@@ -11,7 +11,7 @@ import type {
   VmOwner,
 } from '../../api.ts';
 import type { DemoClient } from '../../lab/cluster.ts';
-import type { RunningKind } from '../../ports/guest-kinds.ts';
+import type { GuestKind } from '../../ports/guest-kinds.ts';
 import type { WorkloadReport } from '../../ports/hypervisor.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { TransferProfile } from '../../ports/transfer-profile.ts';
@@ -35,7 +35,7 @@ const POSTCOPY_OPTIONS = { allowPostcopy: true } as const;
 const COPY_DISKS_OPTIONS = { disks: 'copy' } as const;
 
 export interface DemoOptions {
-  readonly guest: RunningKind;
+  readonly guest: GuestKind;
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
   readonly mode: LinkMode;
@@ -71,7 +71,7 @@ type WorkloadStats = Pick<WorkloadReport, 'operations' | 'longestGapMs' | 'invar
  * milliseconds, and may be fractional.
  */
 export interface DemoResult {
-  readonly guest: RunningKind;
+  readonly guest: GuestKind;
   readonly mode: string;
   readonly memoryBytes: number;
   readonly rounds: number;

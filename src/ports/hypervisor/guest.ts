@@ -7,7 +7,7 @@ import type {
   GuestNeeds,
   MigrationRequestOptions,
 } from '../guest-description.ts';
-import type { GuestKind } from '../guest-kinds.ts';
+import type { MigratedKind } from '../guest-kinds.ts';
 import type { OpenImage } from '../ownership/history.ts';
 import type { StorageHandover } from '../storage-handover.ts';
 import type { VmFault } from '../vm-problems.ts';
@@ -129,7 +129,7 @@ export interface MemorySaver {
  * directory.
  */
 export interface GuestReference {
-  readonly kind: GuestKind;
+  readonly kind: MigratedKind;
   readonly name: string;
   /** The process id. Pids are reused, so `startTicks` is also needed to identify the process. */
   readonly pid: number;

@@ -13,9 +13,9 @@
 import { ABILITIES_BY_GUEST_KIND } from '../../ports/guest-kinds.ts';
 import type {
   DiskDescription,
-  GuestKind,
   GuestReference,
   IncomingEndpoint,
+  MigratedKind,
 } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { MigrateOptions } from '../../ports/migration.ts';
@@ -66,7 +66,7 @@ export const HASH_REQUESTS_IN_FLIGHT_MAX = 4;
 export interface MigrationParameters {
   readonly migrationId: string;
   readonly guestName: string;
-  readonly guestKind: GuestKind;
+  readonly guestKind: MigratedKind;
   readonly transferId: number;
   /**
    * The ownership epoch (a counter that rises with each new owner) under which the destination will

@@ -3,8 +3,8 @@
  */
 import type {
   DiskDescription,
-  GuestKind,
   GuestReference,
+  MigratedKind,
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
 import type { Digests } from '../../../src/ports/memory.ts';
@@ -20,7 +20,7 @@ export interface WorldOptions {
   readonly verify: VerifyMode;
   readonly pageCount: number;
   /** Default: a memory guest, or a QEMU where it is moved by post-copy. */
-  readonly guestKind?: GuestKind;
+  readonly guestKind?: MigratedKind;
   /** Hooks that let a test plant a bug between a state machine and the world. */
   readonly tamper?: (effect: SourceEffect, world: MigrationWorld) => readonly SourceEffect[];
   readonly tamperInput?: (input: SourceInput) => SourceInput;

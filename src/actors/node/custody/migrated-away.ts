@@ -3,13 +3,13 @@
  * cluster. So it gets no off record and stays registered here, which keeps every host from starting
  * it. Its run counts as stopped, so that no failover takes it either.
  */
-import type { GuestKind, GuestReference, Hypervisor } from '../../../ports/hypervisor.ts';
+import type { GuestReference, Hypervisor, MigratedKind } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 
 /** For a VM whose process has exited. Null if that has ended the VM. */
 export function migratedAwayFault(
-  hypervisors: ReadonlyMap<GuestKind, Hypervisor>,
+  hypervisors: ReadonlyMap<MigratedKind, Hypervisor>,
   reference: GuestReference,
 ): DwcpError | null {
   if (!hypervisors.get(reference.kind)?.mayHaveMigratedAway(reference)) return null;
