@@ -87,6 +87,9 @@ export class CoreFixture extends LogFixture {
       disksOf: () => [],
       volumeRecordOf: () => null,
       needsOf: (name) => succeeded({ facts: factsOf(name), diskHost: null }),
+      ownFacts: () => ({ ...EMPTY_HOST, name: SELF, memoryBytes: 8 * GIB }),
+      rules: () => this.cluster.rules,
+      hostChoices: () => [],
       bootSpec: () => succeeded(memorySpec(0)),
       bootInputsVersion: () => 'first',
     };

@@ -12,10 +12,10 @@ type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
 const CACHE_TTL_WHEN_IDLE_US = 2_000_000;
 /**
- * How long a measurement stays cached during a migration. This can be long, because a migration
+ * How long a measurement stays cached during a migration or a start. This can be long, because either
  * changes the VMs' memory and the free memory, but hardly their sum, which is what is cached.
  */
-const CACHE_TTL_DURING_MIGRATIONS_US = 60_000_000;
+const CACHE_TTL_WHEN_BUSY_US = 60_000_000;
 
 export function cachedCapacityReader(
   view: NodeView,
@@ -24,15 +24,12 @@ export function cachedCapacityReader(
   let lastReading: CapacityReading | null = null;
   let readAtUs = 0;
   return (nowUs) => {
-    const hasNoActiveMigration = ![...view.migrations.values()].some(isUnfinished);
-    if (
-      lastReading !== null &&
-      nowUs - readAtUs <
-        (hasNoActiveMigration ? CACHE_TTL_WHEN_IDLE_US : CACHE_TTL_DURING_MIGRATIONS_US)
-    )
-      return lastReading;
+    const isBusy = view.startingVms.size > 0 || [...view.migrations.values()].some(isUnfinished);
+    const ttlUs = isBusy ? CACHE_TTL_WHEN_BUSY_US : CACHE_TTL_WHEN_IDLE_US;
+    if (lastReading !== null && nowUs - readAtUs < ttlUs) return lastReading;
     const { freeMemoryBytes, machine } = capacity();
-    const vms = [...view.guests.values(), ...startingVms(view)];
+    const launched = startingVms(view).filter(({ name }) => view.startingVms.get(name)?.pid);
+    const vms = [...view.guests.values(), ...launched];
     const usedBytes = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
     const held = sumBytes(heldMigrationBytesByVm(view));
     lastReading = { memoryBytes: Math.max(0, freeMemoryBytes) + usedBytes + held, machine };
@@ -52,8 +49,8 @@ export function heldMigrationBytesByVm({
   return Object.fromEntries(held.map(({ guest, totalBytes }) => [guest, totalBytes]));
 }
 
-export function startingVms({ slowStartingVms, guests }: NodeView): readonly VmFacts[] {
-  return [...slowStartingVms.values()]
+export function startingVms({ startingVms, guests }: NodeView): readonly VmFacts[] {
+  return [...startingVms.values()]
     .map(({ facts }) => facts)
     .filter(({ name }) => !guests.has(name));
 }

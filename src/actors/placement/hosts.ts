@@ -3,21 +3,13 @@ import type { HostRepute } from '../../ports/group/group.ts';
 import type { Cluster, HostFacts, StoppedVms } from '../../protocols/placement/cluster.ts';
 import type { Drains } from './drains.ts';
 
-export interface HostFactsReader {
-  /** Asks every host again. The answers arrive later. */
-  queryHosts(): void;
-  /** Whether every reachable host has answered the last query. */
-  haveAllAnswered(): boolean;
-  cluster(nowUs: number): Cluster;
-}
-
 /** What a host has reported about itself is not used for placing VMs once it is older than this. */
 const HOST_REPORT_AGE_MAX_US = 5_000_000;
 
 export interface HostTableDependencies {
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
-  readonly query: (peer: string) => void;
+  readonly query: (peer: string, id: number) => void;
   readonly rules: () => Cluster['rules'];
   readonly drains: Pick<Drains, 'has' | 'vmsAtLastDrain'>;
   readonly stoppedVms: StoppedVms;
@@ -26,10 +18,12 @@ export interface HostTableDependencies {
   readonly reputes: () => readonly HostRepute[];
 }
 
-export class HostTable implements HostFactsReader {
+export class HostTable {
   readonly #dependencies: HostTableDependencies;
   readonly #linkedPeers = new Set<string>();
-  readonly #peersYetToAnswer = new Set<string>();
+  /** The ID of the oldest query that each peer has yet to answer. */
+  readonly #openQueryIdByPeer = new Map<string, number>();
+  #lastQueryId = 0;
   readonly #reports = new Map<string, { readonly facts: HostFacts; readonly atUs: number }>();
 
   constructor(dependencies: HostTableDependencies) {
@@ -46,25 +40,31 @@ export class HostTable implements HostFactsReader {
 
   onLinkDown(peer: string): void {
     this.#linkedPeers.delete(peer);
-    this.#peersYetToAnswer.delete(peer);
+    this.#openQueryIdByPeer.delete(peer);
     this.#reports.delete(peer);
   }
 
-  recordFacts(facts: HostFacts, nowUs: number): void {
+  /** A `queryId` of 0 answers every query. */
+  recordFacts(facts: HostFacts, queryId: number, nowUs: number): void {
     if (!this.#linkedPeers.has(facts.name)) return;
-    this.#peersYetToAnswer.delete(facts.name);
+    if (queryId === 0 || queryId >= this.#lastQueryId) this.#openQueryIdByPeer.delete(facts.name);
+    else this.#openQueryIdByPeer.set(facts.name, queryId + 1);
     this.#reports.set(facts.name, { facts, atUs: nowUs });
   }
 
-  queryHosts(): void {
+  /** Asks every host again, and returns the query's ID. */
+  queryHosts(): number {
+    this.#lastQueryId += 1;
     for (const peer of this.#linkedPeers) {
-      this.#peersYetToAnswer.add(peer);
-      this.#dependencies.query(peer);
+      if (!this.#openQueryIdByPeer.has(peer)) this.#openQueryIdByPeer.set(peer, this.#lastQueryId);
+      this.#dependencies.query(peer, this.#lastQueryId);
     }
+    return this.#lastQueryId;
   }
 
-  haveAllAnswered(): boolean {
-    return this.#peersYetToAnswer.size === 0;
+  /** An answer to an earlier query does not count, because it may lack a VM that has begun to start. */
+  haveAllAnswered(queryId: number): boolean {
+    return [...this.#openQueryIdByPeer.values()].every((openId) => openId > queryId);
   }
 
   /** A host whose last report came before `sinceUs` counts as silent. */

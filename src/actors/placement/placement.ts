@@ -129,6 +129,7 @@ export function placementActor(
 
 interface WaitingRequest {
   readonly request: PlacementRequest;
+  readonly queryId: number;
   readonly untilUs: number;
 }
 
@@ -161,8 +162,8 @@ class PlacementActor {
    * until it is answered, or the first plan would ignore machine types and CPU features.
    */
   #qemuProbeState: 'unasked' | 'asked' | 'answered' = 'unasked';
-  /** The peers whose request for this host's resources waits until QEMU has been queried. */
-  readonly #peersAwaitingOurFacts = new Set<string>();
+  /** Each peer's latest query for this host's resources, while it waits until QEMU has been queried. */
+  readonly #waitingQueryIdByPeer = new Map<string, number>();
 
   constructor(options: PlacementOptions, context: Context) {
     const { peers, ownFacts, rules, drains, stoppedVms } = options;
@@ -176,7 +177,7 @@ class PlacementActor {
       isShuttingDown: (host) => options.view.hostRecordOf(host)?.shutdown !== undefined,
       ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
       reputes: () => options.ownership.group().consensus.reputes,
-      query: (peer) => this.#send(peer, { type: 'hostQuery' }),
+      query: (peer, id) => this.#send(peer, { type: 'hostQuery', id }),
     });
     this.#migrationOrderExecutor = new MigrationOrderExecutor(options);
     this.#planChecker = new PlanChecker({
@@ -212,8 +213,8 @@ class PlacementActor {
       case 'survey':
       case 'run': {
         const untilUs = context.nowUs() + HOST_REPORT_TIMEOUT_US;
-        this.#waitingRequests = [...this.#waitingRequests, { request: event, untilUs }];
-        this.#hosts.queryHosts();
+        const queryId = this.#hosts.queryHosts();
+        this.#waitingRequests = [...this.#waitingRequests, { request: event, queryId, untilUs }];
         // Measure this host while the others answer, and not in the turn that makes the plan.
         if (event.type === 'propose') this.#options.ownFacts(context.nowUs());
         this.#answerWaitingRequests(context);
@@ -245,9 +246,9 @@ class PlacementActor {
       }
       case 'probed':
         this.#qemuProbeState = 'answered';
-        for (const peer of this.#peersAwaitingOurFacts)
-          this.#onMessage(peer, { type: 'hostQuery' }, context);
-        this.#peersAwaitingOurFacts.clear();
+        for (const [peer, id] of this.#waitingQueryIdByPeer)
+          this.#onMessage(peer, { type: 'hostQuery', id }, context);
+        this.#waitingQueryIdByPeer.clear();
         return this.#answerWaitingRequests(context);
       case 'beat':
         this.#isTicking = false;
@@ -258,12 +259,14 @@ class PlacementActor {
   #onMessage(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
-        if (!this.#ensureQemuProbed(context)) return void this.#peersAwaitingOurFacts.add(peer);
+        const queryId = message.id;
+        if (!this.#ensureQemuProbed(context))
+          return void this.#waitingQueryIdByPeer.set(peer, queryId);
         const facts = this.#options.ownFacts(context.nowUs());
-        return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
+        return context.effect(() => this.#send(peer, { type: 'hostReply', queryId, facts }));
       }
       case 'hostReply':
-        this.#hosts.recordFacts({ ...message.facts, name: peer }, context.nowUs());
+        this.#hosts.recordFacts({ ...message.facts, name: peer }, message.queryId, context.nowUs());
         return this.#answerWaitingRequests(context);
       case 'moveOrder':
         return this.#handleMigrationOrderInput(
@@ -319,8 +322,8 @@ class PlacementActor {
   #answerWaitingRequests(context: Context): void {
     if (this.#waitingRequests.length === 0 || !this.#ensureQemuProbed(context)) return;
     const nowUs = context.nowUs();
-    const isReady = ({ untilUs }: WaitingRequest): boolean =>
-      this.#hosts.haveAllAnswered() || untilUs <= nowUs;
+    const isReady = ({ queryId, untilUs }: WaitingRequest): boolean =>
+      this.#hosts.haveAllAnswered(queryId) || untilUs <= nowUs;
     const ready = this.#waitingRequests.filter(isReady);
     this.#waitingRequests = this.#waitingRequests.filter((each) => !isReady(each));
     for (const waiting of ready) this.#answer(waiting, context);

@@ -36,6 +36,7 @@ export interface PlacementDependencies
 
 export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementActorMessage>;
+  readonly ownFacts: PlacementOptions['ownFacts'];
   readonly plans: PlanTable;
   readonly rules: Shelf<VmRules>;
   readonly drains: Drains;
@@ -68,6 +69,7 @@ export function spawnPlacement(
     readCapacity,
     probe,
   };
+  const ownFacts = (nowUs: number) => buildOwnHostFacts(ownFactsDependencies, nowUs);
   // The configuration may still list a host that was removed or replaced.
   const isMember = (id: string): boolean =>
     dependencies.applied.machine.hosts.has(id) || dependencies.view.links.has(id);
@@ -80,13 +82,13 @@ export function spawnPlacement(
       drains,
       history,
       peers: () => peers.list().flatMap(({ id }) => (isMember(id) ? id : [])),
-      ownFacts: (nowUs) => buildOwnHostFacts(ownFactsDependencies, nowUs),
+      ownFacts,
       send: (peer, body) =>
         links.send(peer, { from: PLACEMENT_ROUTE_PREFIX, to: PLACEMENT_ROUTE_PREFIX, body }),
     }),
   );
   router.register(PLACEMENT_ROUTE_PREFIX, actor, 'lose');
-  return { actor, plans, rules, drains, history, rates };
+  return { actor, ownFacts, plans, rules, drains, history, rates };
 }
 
 /** Fails if the VM's rules forbid the migration. Without rules to obey, it completes at once. */

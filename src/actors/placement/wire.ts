@@ -20,8 +20,12 @@ import { cpuToWire } from './cpu-bits.ts';
 import { convergenceOptionsSchema, hostReplySchema, problemSchema } from './schemas.ts';
 
 export type PlacementMessage =
-  | { readonly type: 'hostQuery' }
-  | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
+  | { readonly type: 'hostQuery'; readonly id: number }
+  | {
+      readonly type: 'hostReply';
+      readonly queryId: number;
+      readonly facts: Omit<HostFacts, 'name'>;
+    }
   | ({ readonly type: 'moveOrder' } & PlanMigrationOrder)
   | ({ readonly type: 'moveReport'; readonly report: PlannedMigrationReport } & MigrationAttempt)
   | ({ readonly type: 'checkOrder' } & DryRunRequest)
@@ -58,9 +62,9 @@ export function decodePlacement(body: Uint8Array): PlacementMessage | null {
 function toWire(message: PlacementMessage): dwcp.IPlacementMessage {
   switch (message.type) {
     case 'hostQuery':
-      return { hostQuery: {} };
+      return { hostQuery: { id: message.id } };
     case 'hostReply':
-      return { hostReply: hostReplyToWire(message.facts) };
+      return { hostReply: { ...hostReplyToWire(message.facts), queryId: message.queryId } };
     case 'moveOrder':
       return { moveOrder: message };
     case 'checkOrder':
@@ -138,8 +142,13 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
       ...dryRunRequestSchema.parse(checkReport),
       report: checkReportFromWire(checkReport),
     };
-  if (hostQuery) return { type: 'hostQuery' };
-  if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
+  if (hostQuery) return { type: 'hostQuery', id: hostQuery.id };
+  if (hostReply)
+    return {
+      type: 'hostReply',
+      queryId: hostReply.queryId,
+      facts: hostReplySchema.parse(hostReply),
+    };
   if (moveOrder) {
     const hold = moveOrder.hold
       ? { hold: z.enum(HELD_MIGRATION_ORDERS).parse(moveOrder.hold) }

@@ -61,12 +61,8 @@ export class NodeView {
    * started.
    */
   readonly unresponsivePidByVm: Map<string, number> = new Map();
-  /**
-   * The VMs that are slow to start here. A quick start never appears. The pid is null while the
-   * embedder prepares for the VM.
-   */
-  readonly slowStartingVms: Map<string, { readonly pid: number | null; readonly facts: VmFacts }> =
-    new Map();
+  /** The VMs that are starting here. Only one whose process is slow to start has a pid. */
+  readonly startingVms: Map<string, { pid: number | null; readonly facts: VmFacts }> = new Map();
   /**
    * VMs whose process exited during an outgoing migration. They count as off only once that
    * migration has ended too.

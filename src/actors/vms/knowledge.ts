@@ -10,7 +10,7 @@ import type { VmHostServices } from '../../ports/vms.ts';
 import { absentHosts } from '../../protocols/ownership/recovery-record.ts';
 import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
-import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import type { HostChoice, HostKnowledge } from '../../protocols/vms/procedure.ts';
 import type { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import {
   type ProtectionObstacle,
@@ -24,6 +24,7 @@ import type { Shelf, ShelfDependencies } from '../consensus/shelf.ts';
 import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import { type Definition, vmFactsOfSpec } from '../definitions/definition.ts';
 import type { VmEndReports } from '../node/custody/end-reports.ts';
+import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import type { VmAdopter } from './adoption.ts';
@@ -66,10 +67,11 @@ export function arrivalFactsOf(knowledge: HostKnowledge, ports: VmHostServices):
 }
 
 export function hostKnowledge(
-  dependencies: KnowledgeDependencies,
+  dependencies: KnowledgeDependencies & { readonly placement: SpawnedPlacement },
   definitions: Shelf<Definition>,
   domains: DomainKnowledge,
   leaseExpiry: LeaseExpiry,
+  hostChoices: ReadonlyMap<string, HostChoice>,
 ): HostKnowledge {
   const { self, applied, ownership, view } = dependencies;
   const isDead = (host: string): boolean =>
@@ -136,6 +138,9 @@ export function hostKnowledge(
           home: homeHostOf(definition.spec, ownership.history(vm)),
         }),
       })),
+    ownFacts: () => dependencies.placement.ownFacts(dependencies.clock.nowUs()),
+    rules: () => dependencies.placement.rules.all(),
+    hostChoices: () => [...hostChoices.values()],
     bootSpec: (vm, host) =>
       fromDefinition(vm, (each) =>
         resolveBootSpec(vm, each, host, diskLocationFacts(dependencies)),

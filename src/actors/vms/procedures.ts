@@ -11,7 +11,7 @@ import { tooManyCallsError } from '../calls.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
-export type PortAction = Exclude<VmAction, { readonly type: 'watchLog' }>;
+export type PortAction = Exclude<VmAction, { readonly type: 'watchLog' | 'wait' }>;
 
 export interface ProcedureDependencies {
   /** `registerCleanUp` takes what has to be called once the procedure has ended. */
@@ -59,7 +59,7 @@ class ProcedureActor {
   readonly #runningById = new Map<number, RunningProcedure>();
   /** The operations that wait for a change in the replicated log: the VM's name by operation id. */
   readonly #watchedVmByProcedureId = new Map<number, string>();
-  readonly #cleanUpByProcedureId = new Map<number, () => void>();
+  readonly #cleanUpsByProcedureId = new Map<number, readonly (() => void)[]>();
   #lastProcedureId = 0;
 
   constructor(dependencies: ProcedureDependencies, context: Context) {
@@ -105,17 +105,18 @@ class ProcedureActor {
           this.#runningById.delete(id);
           if (this.#watchedVmByProcedureId.delete(id)) context.cancelTimer(String(id));
           context.effect(() => {
-            this.#cleanUpByProcedureId.get(id)?.();
-            this.#cleanUpByProcedureId.delete(id);
+            for (const cleanUp of this.#cleanUpsByProcedureId.get(id) ?? []) cleanUp();
+            this.#cleanUpsByProcedureId.delete(id);
             (run.done as Completion<unknown>)(effect.outcome);
           });
           break;
         case 'audit':
           context.effect(() => this.#dependencies.audit(vm, effect.message));
           break;
+        case 'wait':
         case 'watchLog': {
           const timeoutMessage = { type: 'input', id, input: { type: 'timeout' } } as const;
-          this.#watchedVmByProcedureId.set(id, vm);
+          if (effect.type === 'watchLog') this.#watchedVmByProcedureId.set(id, vm);
           context.setTimer(String(id), context.nowUs() + effect.timeoutMs * 1000, timeoutMessage);
           break;
         }
@@ -130,8 +131,9 @@ class ProcedureActor {
       const input: VmInput = outcome.ok ? outcome.value : { type: 'failed', error: outcome.error };
       return { type: 'input', id, input };
     });
+    const cleanUps = this.#cleanUpsByProcedureId;
     const registerCleanUp = (cleanUp: () => void): void =>
-      void this.#cleanUpByProcedureId.set(id, cleanUp);
+      void cleanUps.set(id, [...(cleanUps.get(id) ?? []), cleanUp]);
     context.effect(() =>
       callWithThrowAsFailure(
         (answer) => this.#dependencies.perform(vm, action, answer, registerCleanUp),

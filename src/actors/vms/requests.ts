@@ -62,6 +62,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     type: z.enum(['admit', 'start']),
     vm: vmNameSchema,
     stateIsLost: z.boolean().optional(),
+    vmCountMax: optional(amount),
     cause: optional(causeSchema),
     ifHeld: optional(leaseSchema),
   }),

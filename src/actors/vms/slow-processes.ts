@@ -1,4 +1,4 @@
-/** Passes on the progress of VMs that are slow to start or to exit on this host. */
+/** Lists the VMs that are starting on this host, and passes on the progress of slow starts and exits. */
 
 import type { SlowProcessReport } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmHostServices } from '../../ports/vms.ts';
@@ -21,40 +21,46 @@ export type OnSlowStart = (process?: SlowProcessReport) => void;
 export class SlowProcessTracker {
   readonly #dependencies: SlowProcessTrackerDependencies;
   readonly #reportProgress: (vm: string) => void;
+  readonly #markCountByVm = new Map<string, number>();
 
   constructor(dependencies: SlowProcessTrackerDependencies, reportProgress: (vm: string) => void) {
     this.#dependencies = dependencies;
     this.#reportProgress = reportProgress;
   }
 
-  /**
-   * Other VMs are placed meanwhile, so a slow one counts as being here until `start` completes. One
-   * that the embedder prepares for counts at once, because the log may not name this host yet.
-   */
+  /** Other VMs are placed meanwhile, so this one counts as being here until the result is called. */
+  markStarting(vm: string, spec: StoredSpec): () => void {
+    const { startingVms } = this.#dependencies.view;
+    const counts = this.#markCountByVm;
+    counts.set(vm, (counts.get(vm) ?? 0) + 1);
+    const facts = attempt(() => vmFactsOfSpec(vm, spec));
+    if (facts.ok && !startingVms.has(vm))
+      startingVms.set(vm, {
+        pid: null,
+        facts: { ...facts.value, held: VM_STARTING_REASON, isStarting: true },
+      });
+    return () => {
+      const count = (counts.get(vm) ?? 0) - 1;
+      if (count > 0) return void counts.set(vm, count);
+      counts.delete(vm);
+      startingVms.delete(vm);
+    };
+  }
+
   start(
     vm: string,
     spec: StoredSpec,
     start: (onProgress: OnSlowStart, done: Completion<unknown>) => void,
     done: Completion<unknown>,
   ): void {
-    const { slowStartingVms, embedderPreparations } = this.#dependencies.view;
-    let isMarkedStarting = false;
-    const markStarting = (pid: number | null): void => {
-      isMarkedStarting = true;
-      const facts = attempt(() => vmFactsOfSpec(vm, spec));
-      if (facts.ok)
-        slowStartingVms.set(vm, {
-          pid,
-          facts: { ...facts.value, held: VM_STARTING_REASON, isStarting: true },
-        });
-    };
+    const unmark = this.markStarting(vm, spec);
     const onProgress: OnSlowStart = (slowProcess) => {
-      markStarting(slowProcess?.pid ?? null);
+      const starting = this.#dependencies.view.startingVms.get(vm);
+      if (starting) starting.pid = slowProcess?.pid ?? null;
       this.#reportProgress(vm);
     };
-    if (embedderPreparations.isPreparationNeeded() && !slowStartingVms.has(vm)) markStarting(null);
     start(onProgress, (outcome) => {
-      if (isMarkedStarting) slowStartingVms.delete(vm);
+      unmark();
       done(outcome);
     });
   }
@@ -67,9 +73,9 @@ export class SlowProcessTracker {
   ): void {
     const { self, view, ports } = this.#dependencies;
     const pid = view.guests.get(vm)?.pid;
-    const slowStart = view.slowStartingVms.get(vm);
-    if (pid === undefined && slowStart)
-      return done(failed(stillStartingError(vm, self, slowStart.pid)));
+    const starting = view.startingVms.get(vm);
+    if (pid === undefined && starting)
+      return done(failed(stillStartingError(vm, self, starting.pid)));
     const stopWatchingExit =
       isKill && pid ? ports.watchExitProgress?.(pid, () => this.#reportProgress(vm)) : undefined;
     stop((outcome) => {

@@ -22,6 +22,7 @@ import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
 import type {
   BootAction,
   FenceProof,
+  HostChoice,
   HostKnowledge,
   VmInput,
   VmProcedureCore,
@@ -120,6 +121,7 @@ export class VmSubsystem {
   readonly #lease: SpawnedLease | null;
   readonly #restartActor: ActorRef<RestartMessage> | null;
   readonly #slowProcessTracker: SlowProcessTracker;
+  readonly #hostChoiceByVm = new Map<string, HostChoice>();
 
   constructor(host: ActorHost, dependencies: VmsDependencies) {
     const { self, applied, ownership, router, ports, endReports, warn } = dependencies;
@@ -145,6 +147,7 @@ export class VmSubsystem {
       this.#definitions,
       this.domains.domainKnowledge,
       leaseExpiry,
+      this.#hostChoiceByVm,
     );
     this.#discovery = new DomainDiscovery(this.knowledge);
     this.listings = new VmDefinitionReader(dependencies, this.#definitions, this.domains);
@@ -323,6 +326,9 @@ export class VmSubsystem {
     switch (action.type) {
       case 'catchUp':
         return this.listings.catchUpAndParseDefinitions(done);
+      case 'reserve':
+        registerCleanUp(this.#slowProcessTracker.markStarting(vm, action.spec));
+        return this.#perform(vm, { type: 'survey' }, answer, registerCleanUp);
       case 'survey': {
         const onSurveyed = mapToInput<Cluster>(answer, (cluster) => ({
           type: 'surveyed',
@@ -331,7 +337,10 @@ export class VmSubsystem {
         return tellOrFail(placement.actor, { type: 'survey', done: onSurveyed }, answer);
       }
       case 'ask':
-        return this.#sendRequest(action.host, action.request, done);
+        return this.#sendRequest(action.host, action.request, (outcome) => {
+          if (!outcome.ok) this.#hostChoiceByVm.delete(vm);
+          done(outcome);
+        });
       case 'askAll':
         return askAllHosts(action, this.#sendRequest.bind(this), done);
       case 'putDefinition':
@@ -368,6 +377,9 @@ export class VmSubsystem {
         return this.#sendRequest(action.by, { type: 'fence', vm }, onProof);
       }
       case 'admit': {
+        const needs = this.knowledge.needsOf(vm);
+        if (needs.ok) this.#hostChoiceByVm.set(vm, { facts: needs.value.facts, host: action.host });
+        registerCleanUp(() => this.#hostChoiceByVm.delete(vm));
         const request = { type: 'admit', vm, stateIsLost: action.stateIsLost } as const;
         return this.#sendRequest(action.host, request, (admitted) => {
           if (!admitted.ok) return answer(succeeded({ type: 'refused', error: admitted.error }));
@@ -396,6 +408,7 @@ export class VmSubsystem {
         return this.#slowProcessTracker.start(vm, action.spec, prepare, done);
       }
       case 'boot':
+        registerCleanUp(this.#slowProcessTracker.markStarting(vm, action.spec));
         if (action.failoverEpoch) endReports?.add(vm, action.failoverEpoch, 'fenced');
         if (action.wasBootChecked) return this.#boot(vm, action, done);
         return this.startChecks.ifDisksAreReady(vm, action.spec, done, () =>

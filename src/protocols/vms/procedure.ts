@@ -17,7 +17,7 @@ import { assert } from '../../util/assert.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
-import type { Cluster, VmFacts } from '../placement/cluster.ts';
+import type { Cluster, HostFacts, VmFacts } from '../placement/cluster.ts';
 import type { SettingValues } from '../settings/table.ts';
 import type { VolumeRecord } from './boot-volumes.ts';
 import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
@@ -77,10 +77,20 @@ export interface HostKnowledge {
   readonly volumeRecordOf: (vm: string) => VolumeRecord | null;
   /** What the VM requires of a host, according to its definition. Fails if it has none. */
   readonly needsOf: (vm: string) => Outcome<VmPlacementNeeds>;
+  /** What this host would answer to a survey now. */
+  readonly ownFacts: () => HostFacts;
+  readonly rules: () => Cluster['rules'];
+  /** The hosts that this agent has chosen for its starts and failovers that are under way. */
+  readonly hostChoices: () => readonly HostChoice[];
   /** Whether the VM may boot on `host`, and from which files. */
   readonly bootSpec: (vm: string, host: string) => Outcome<StoredSpec>;
   /** Changes whenever the VM's definition or its current disks do. */
   readonly bootInputsVersion: (vm: string) => string;
+}
+
+export interface HostChoice {
+  readonly facts: VmFacts;
+  readonly host: string;
 }
 
 export interface VmPlacementNeeds {
@@ -129,6 +139,13 @@ export interface MigrationRequest {
   readonly optionsJson: string;
 }
 
+export interface BootRequest extends BootConsent {
+  readonly type: 'start';
+  readonly vm: string;
+  /** The receiver was the best host while it had this many VMs, so it refuses if it has more. */
+  readonly vmCountMax?: number | undefined;
+}
+
 /** A request from one host to another, as sent over the link. */
 export type VmRequest =
   /**
@@ -141,7 +158,7 @@ export type VmRequest =
    * not run there, so the receiver complies even if it cannot confirm that.
    */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & StopConditions)
-  | ({ readonly type: 'start'; readonly vm: string } & BootConsent)
+  | BootRequest
   | { readonly type: 'resume'; readonly vm: string; readonly epoch: number }
   /** Like `start`, but only while the log says that the VM should run. */
   | { readonly type: 'restart'; readonly vm: string }
@@ -215,6 +232,10 @@ export type VmAction =
   | { readonly type: 'catchUp' }
   /** Collects the state of all hosts. Answered by `surveyed`. */
   | { readonly type: 'survey' }
+  /** Like `survey`, but from now on this host reports the VM as starting, as during `boot`. */
+  | { readonly type: 'reserve'; readonly spec: StoredSpec }
+  /** Answered by `timeout`. */
+  | { readonly type: 'wait'; readonly timeoutMs: number }
   | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
   /**
    * Sends `request` to all of `hosts`. Completes once each of them has answered or failed. Their

@@ -1,15 +1,20 @@
 /** This host's part in starting or stopping a VM, whichever agent received the command. */
 
+import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
+import type { Cluster } from '../placement/cluster.ts';
 import { CheckBoot } from './admission.ts';
 import { bootAction } from './boot.ts';
+import { contestedHostRefusal, hostTakenError } from './concurrent-starts.ts';
 import { GuardDomain } from './domains/guard.ts';
 import { ReconcileDomain } from './domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from './errors.ts';
 import { GuardedStop } from './guarded-stop.ts';
-import { type BootConsent, withConsent } from './lost-state.ts';
+import { withConsent } from './lost-state.ts';
 import {
+  type BootAction,
+  type BootRequest,
   type FindWritersRequest,
   type HostKnowledge,
   type MigrationRequest,
@@ -17,6 +22,7 @@ import {
   type ProcedureTransitions,
   trustsPeers,
   type VmEffects,
+  type VmInput,
   type VmProcedureCore,
   type VmRequest,
 } from './procedure.ts';
@@ -53,7 +59,7 @@ export function procedureFor(
     case 'admit':
       return new CheckBoot(request.vm, knowledge, request);
     case 'start':
-      return new Boot(request.vm, knowledge, request);
+      return new Boot(request, knowledge);
     case 'restart':
       return new Restart(request.vm, knowledge);
     case 'resume':
@@ -80,43 +86,77 @@ export function procedureFor(
   }
 }
 
-type BootPhase = 'catchingUp' | 'booting';
+type BootPhase = 'catchingUp' | 'reserving' | 'booting';
 
 const BOOT_TRANSITIONS: ProcedureTransitions<BootPhase> = {
   new: ['catchingUp'],
-  catchingUp: ['booting', 'ended'],
+  catchingUp: ['reserving', 'booting', 'ended'],
+  reserving: ['booting', 'ended'],
   booting: ['ended'],
   ended: [],
 };
 
 /**
  * Boots a VM on this host. It first catches up with the replicated log, so that the VM does not
- * boot from a definition or from disks that were replaced before the request.
+ * boot from a definition or from disks that were replaced before the request. Other VMs may have
+ * come since the host was chosen, so it judges the placement again.
  */
 class Boot extends Procedure<BootPhase, void> {
-  readonly #consent: BootConsent;
+  readonly #request: BootRequest;
+  #action: BootAction | null = null;
 
-  constructor(vm: string, knowledge: HostKnowledge, consent: BootConsent) {
-    super(vm, knowledge, BOOT_TRANSITIONS);
-    this.#consent = consent;
+  constructor(request: BootRequest, knowledge: HostKnowledge) {
+    super(request.vm, knowledge, BOOT_TRANSITIONS);
+    this.#request = request;
   }
 
-  protected advance(phase: BootPhase | 'new'): VmEffects<void> {
+  protected advance(phase: BootPhase | 'new', input: VmInput): VmEffects<void> {
+    const { vm, knowledge } = this;
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
+        const spec = knowledge.bootSpec(vm, knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('booting', {
-          ...bootAction(this.vm, withConsent(spec.value, this.#consent), this.knowledge),
-          ...(this.#consent.ifHeld && { ifHeld: this.#consent.ifHeld }),
-          isCancellableByStop: wouldStopChangeState(this.vm, this.knowledge),
-        });
+        const refusal = this.#refusalByOwnVms();
+        if (refusal !== null) return this.fail(refusal);
+        this.#action = {
+          ...bootAction(vm, withConsent(spec.value, this.#request), knowledge),
+          ...(this.#request.ifHeld && { ifHeld: this.#request.ifHeld }),
+          isCancellableByStop: wouldStopChangeState(vm, knowledge),
+        };
+        return this.#dependsOnOtherHosts()
+          ? this.enter('reserving', { type: 'reserve', spec: spec.value })
+          : this.enter('booting', this.#action);
+      }
+      case 'reserving': {
+        assert(input.type === 'surveyed' && this.#action !== null, 'a reservation is a survey');
+        const refusal = this.#refusalIn(input.cluster);
+        return refusal === null ? this.enter('booting', this.#action) : this.fail(refusal);
       }
       case 'booting':
         return this.succeed();
     }
+  }
+
+  #refusalByOwnVms(): DwcpError | null {
+    const { self, ownFacts, rules } = this.knowledge;
+    const { vmCountMax = Number.POSITIVE_INFINITY } = this.#request;
+    const own = ownFacts();
+    if (own.vms.length > vmCountMax) return hostTakenError(this.vm, self, 'it has other VMs now');
+    const localRules = this.#dependsOnOtherHosts() ? new Map() : rules();
+    return this.#refusalIn({ hosts: [own], unresponsiveHosts: [], rules: localRules });
+  }
+
+  #refusalIn(cluster: Cluster): DwcpError | null {
+    const needs = this.knowledge.needsOf(this.vm);
+    if (!needs.ok) return needs.error;
+    return contestedHostRefusal(needs.value.facts, this.knowledge.self, cluster);
+  }
+
+  #dependsOnOtherHosts(): boolean {
+    const ties = this.knowledge.rules().get(this.vm)?.ties ?? [];
+    return ties.some(({ type, zone }) => type !== 'apart' || zone !== 'host');
   }
 }
 

@@ -6,11 +6,18 @@ import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type CandidateHost, HostSearch } from './admission.ts';
 import { restartNoLongerWantedError, stoppedDuringStartRefusal } from './boot.ts';
-import { diskHostUnreachableError, secondCopyRefusal } from './choice.ts';
+import { chooseHost, diskHostUnreachableError, secondCopyRefusal } from './choice.ts';
+import {
+  backoffMs,
+  isHostTaken,
+  withOwnChoices,
+  withoutUnregisteredStarts,
+} from './concurrent-starts.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS, logConfirmationTimeoutError } from './errors.ts';
 import type { BootConsent } from './lost-state.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
 import {
+  type BootRequest,
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
@@ -24,6 +31,7 @@ type Phase =
   | 'catchingUp'
   | 'surveying'
   | 'following'
+  | 'backingOff'
   | 'admitting'
   | 'freeingName'
   | 'booting'
@@ -32,14 +40,20 @@ type Phase =
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
   catchingUp: ['surveying', 'ended'],
-  surveying: ['following', 'admitting', 'ended'],
+  surveying: ['following', 'backingOff', 'admitting', 'ended'],
   following: ['catchingUp', 'ended'],
+  backingOff: ['catchingUp'],
   admitting: ['admitting', 'freeingName', 'booting', 'ended'],
   freeingName: ['booting', 'ended'],
-  booting: ['admitting', 'freeingName', 'booting', 'awaitingLog', 'ended'],
+  booting: ['admitting', 'freeingName', 'booting', 'backingOff', 'awaitingLog', 'ended'],
   awaitingLog: ['ended'],
   ended: [],
 };
+
+/** How often a start gives way to others. */
+const BACKOFFS_MAX = 16;
+/** After this many, any host that the rules allow will do, even if it is no longer the best. */
+const BACKOFFS_FOR_BEST_HOST_MAX = 12;
 
 export class Start extends Procedure<Phase, VmPlace> {
   /** The host that was told to boot the VM, if it came to that. */
@@ -53,6 +67,9 @@ export class Start extends Procedure<Phase, VmPlace> {
   /** The host that is being asked, and then boots the VM. */
   #candidateHost = '';
   #hasSyncedDefinition = false;
+  #backoffs = 0;
+  /** Neither the operator nor a disk has named the host. */
+  #isChoiceFree = false;
   /** As in `BootAction`. The next host cannot tell that a stop came while an earlier one prepared. */
   #isCancellableByStop = false;
 
@@ -71,8 +88,9 @@ export class Start extends Procedure<Phase, VmPlace> {
 
   /** A host's program is asked only once that host is chosen, so its refusal comes this late. */
   override step(input: VmInput): VmEffects<VmPlace> {
-    if (input.type !== 'failed' || this.#search === null || !isRefusedByEmbedder(input.error))
-      return super.step(input);
+    if (input.type !== 'failed' || this.#search === null) return super.step(input);
+    if (isHostTaken(input.error) && this.#backoffs < BACKOFFS_MAX) return this.#backOff();
+    if (!isRefusedByEmbedder(input.error)) return super.step(input);
     return this.#tryCandidate(
       this.#search.onAdmitAnswer(this.#candidateHost, { ...input, type: 'refused' }),
     );
@@ -84,6 +102,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     switch (phase) {
       case 'new':
       case 'following':
+      case 'backingOff':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
         this.#isCancellableByStop ||= wouldStopChangeState(vm, knowledge);
@@ -92,7 +111,7 @@ export class Start extends Procedure<Phase, VmPlace> {
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        return this.#chooseBootHost(input.cluster);
+        return this.#chooseBootHost(withOwnChoices(vm, input.cluster, knowledge));
       case 'admitting':
         assert(this.#search !== null, 'the search has begun');
         return this.#tryCandidate(this.#search.onAdmitAnswer(host, input));
@@ -129,13 +148,21 @@ export class Start extends Procedure<Phase, VmPlace> {
     if (wanted === diskHost && findHostFacts(cluster, diskHost) === undefined)
       return this.fail(diskHostUnreachableError(vm, diskHost, knowledge));
     this.#ownerWithoutProcess = owner;
-    this.#search = new HostSearch(
-      facts,
-      cluster,
-      { requestedHost: wanted, avoidedHosts: this.#failedHosts ?? [] },
-      knowledge,
-    );
-    return this.#tryCandidate(this.#search.next());
+    this.#isChoiceFree = wanted === undefined;
+    const preference = { requestedHost: wanted, avoidedHosts: this.#failedHosts ?? [] };
+    this.#search = new HostSearch(facts, cluster, preference, knowledge);
+    const candidate = this.#search.next();
+    const mayFindHostLater =
+      !candidate.ok &&
+      this.#backoffs < BACKOFFS_MAX &&
+      chooseHost(facts, withoutUnregisteredStarts(cluster, knowledge), preference, knowledge).ok;
+    return mayFindHostLater ? this.#backOff() : this.#tryCandidate(candidate);
+  }
+
+  #backOff(): VmEffects<VmPlace> {
+    const timeoutMs = backoffMs(this.vm, this.#backoffs);
+    this.#backoffs += 1;
+    return this.enter('backingOff', { type: 'wait', timeoutMs });
   }
 
   #tryCandidate(candidate: Outcome<CandidateHost>): VmEffects<VmPlace> {
@@ -157,8 +184,14 @@ export class Start extends Procedure<Phase, VmPlace> {
   #boot(): VmEffects<VmPlace> {
     this.bootHost = this.#candidateHost;
     const type = this.#failedHosts ? 'restart' : 'start';
-    const request = { type, vm: this.vm, ...this.#consent } as const;
+    const request = { type, vm: this.vm, ...this.#consent, ...this.#vmCountLimit() } as const;
     return this.enter('booting', { type: 'ask', host: this.#candidateHost, request });
+  }
+
+  #vmCountLimit(): Pick<BootRequest, 'vmCountMax'> {
+    if (!this.#isChoiceFree || this.#backoffs >= BACKOFFS_FOR_BEST_HOST_MAX) return {};
+    assert(this.#search !== null, 'the search has begun');
+    return { vmCountMax: findHostFacts(this.#search.cluster, this.#candidateHost)?.vms.length };
   }
 
   #isStartInLocalLog(): boolean {

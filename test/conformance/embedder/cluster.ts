@@ -22,5 +22,6 @@ export interface TestCluster {
 export interface EmbedderCase {
   readonly name: string;
   readonly actors?: (host: Host) => NonNullable<StartNodeOptions['actors']>;
+  readonly hostOptions?: (host: string) => Pick<StartNodeOptions, 'labels' | 'placement'>;
   run(cluster: TestCluster): Promise<void>;
 }

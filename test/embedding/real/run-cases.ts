@@ -25,9 +25,12 @@ import { LOOPBACK, Switchboard } from './switchboard.ts';
 const ELECTION_MS = 500;
 
 export function runOnRealNodes(cases: readonly EmbedderCase[]): void {
-  for (const { name, actors, run } of cases) {
+  for (const { name, actors, hostOptions, run } of cases) {
     test(`real nodes: ${name}`, async (context) => {
-      const cluster = new RealCluster((host) => ({ actors: actors?.(host) ?? [] }));
+      const cluster = new RealCluster((host) => ({
+        actors: actors?.(host) ?? [],
+        ...hostOptions?.(host),
+      }));
       context.after(() => cluster.close());
       await cluster.open();
       await run(cluster);

@@ -31,12 +31,13 @@ export function runOnSimulatedNodes(cases: readonly EmbedderCase[]): void {
 }
 
 /** The case runs as the condition `settled`, on the observer's clock, which no crash ends. */
-async function runCase({ actors, run }: EmbedderCase, seed: number): Promise<void> {
+async function runCase({ actors, hostOptions, run }: EmbedderCase, seed: number): Promise<void> {
   let cluster: SimulatedCluster;
   const errors: unknown[] = [];
   const scenario = clusterScenario({
     hosts: HOSTS.length,
     actors: (host) => actors?.(host as Host),
+    hostOptions,
     tolerateExceptions: true,
     timing: TIMING,
     agent: () => {},

@@ -56,7 +56,7 @@ test('the CPU features of hosts and VMs survive encoding and decoding', () => {
   const listed = Array.from({ length: 20 }, (_, at) => `f${at}`);
   const cpu = { kind: KIND, features: ['f0', 'f7', 'f8', 'f19'] };
   const facts = { ...hostWith('a', 'old', listed), vms: [vm('v', 1, { cpu }), vm('w', 1)] };
-  const message = decodePlacement(encodePlacement({ type: 'hostReply', facts }));
+  const message = decodePlacement(encodePlacement({ type: 'hostReply', queryId: 1, facts }));
   assert.ok(message?.type === 'hostReply');
   assert.deepEqual([message.facts.cpuFeatures, message.facts.vms], [facts.cpuFeatures, facts.vms]);
 });

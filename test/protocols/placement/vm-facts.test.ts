@@ -6,7 +6,7 @@ import { host, vm } from './scene.ts';
 
 function flagsAfterSending(sent: Partial<VmFacts>): string[] {
   const facts = { ...host('a', 8), vms: [vm('v', 1, sent)] };
-  const message = decodePlacement(encodePlacement({ type: 'hostReply', facts }));
+  const message = decodePlacement(encodePlacement({ type: 'hostReply', queryId: 1, facts }));
   assert.ok(message?.type === 'hostReply');
   return (['isStarting', 'isFrozen'] as const).filter((flag) => message.facts.vms[0]?.[flag]);
 }

@@ -100,6 +100,9 @@ export class Scene {
     disksOf: writableDisksOfSpec,
     volumeRecordOf: () => null,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
+    ownFacts: () => ({ ...EMPTY_HOST, name: 'a', memoryBytes: 2 ** 30 }),
+    rules: () => new Map(),
+    hostChoices: () => [],
     bootInputsVersion: () => '',
     bootSpec: (_, host) =>
       this.stale.includes(host)

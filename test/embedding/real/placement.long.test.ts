@@ -1,0 +1,4 @@
+import { placementCases } from '../../conformance/embedder/placement.ts';
+import { runOnRealNodes } from './run-cases.ts';
+
+runOnRealNodes(placementCases);
