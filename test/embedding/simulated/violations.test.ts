@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import { timer } from 'rxjs';
 import { SimMemory } from '../../../sim/hypervisor/memory.ts';
-import type { ClusterOptions } from '../../../sim/index.ts';
+import { type ClusterOptions, calmPlan, shrinkCluster } from '../../../sim/index.ts';
 import { memoryGuest } from '../../../src/index.ts';
 import { until } from '../../util/until.ts';
 import { type Agent, boom, planOf, runToEnd, violationOf } from './agents.ts';
@@ -214,4 +214,29 @@ test('invalid simulateCluster options are refused with their cause', async () =>
       { code: 'ERR_DWCP_USAGE', message },
     );
   }
+});
+
+test('a shrunk plan names the host that an aimed fault hit, and says whether a limit ended the search', async () => {
+  const restarted = new Set<string>();
+  const shrunk = await shrinkCluster(
+    {
+      hosts: 3,
+      seed: 1,
+      plan: {
+        ...calmPlan,
+        faults: [{ kind: 'crash', host: 99, aimed: true, atUs: 100_000, forUs: 100_000 }],
+      },
+      setUp: () => new Set<string>(),
+      agent: ({ id }, { fakes: started }) => {
+        if (started.has(id)) restarted.add(id);
+        assert.ok(!started.has(id));
+        started.add(id);
+      },
+    },
+    { maxMs: 60_000, maxRuns: 1 },
+  );
+  const [fault] = shrunk?.configuration.plan.faults ?? [];
+  assert.ok(fault?.kind === 'crash' && !fault.aimed);
+  assert.deepEqual([...restarted], [`host-${fault.host}`]);
+  assert.equal(shrunk?.isCutShort, true);
 });
