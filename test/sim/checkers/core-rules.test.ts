@@ -62,8 +62,8 @@ const BUGS: Record<string, readonly Bug[]> = {
   'plans protocols/placement/plans/plan-table': [
     [
       'a-step-is-checked-when-it-begins',
-      "'beat', nowUs, cluster",
-      "'beat', nowUs, cluster: { ...cluster, rules: new Map() }",
+      'cluster: planCluster',
+      'cluster: { ...planCluster, rules: new Map() }',
     ],
     [
       'only-an-evacuation-changes-its-destination',
@@ -74,8 +74,8 @@ const BUGS: Record<string, readonly Bug[]> = {
     ['a-plan-believes-only-the-source', 'migration?.from !== from'],
     [
       'a-plan-outlasts-silent-hosts',
-      "'beat', nowUs, cluster",
-      "'beat', nowUs, cluster: { ...cluster, ownerOf: undefined }",
+      'cluster: planCluster',
+      'cluster: { ...planCluster, ownerOf: undefined }',
     ],
     ['a-held-plan-waits', 'wallMs >= (', 'wallMs <= ('],
   ],
