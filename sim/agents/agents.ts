@@ -200,7 +200,6 @@ export class SimAgents {
         shutdown: this.#options.shutdown ?? {},
         labels: this.#options.labels(host),
         placement: this.#options.placement?.(host) ?? {},
-        raftLimits: this.#options.raftLimits,
         meshHostsMax: this.#options.meshHostsMax,
         group: {
           electionMs: ELECTION_MS,
@@ -220,6 +219,7 @@ export class SimAgents {
         storage,
         digest: digestOf(host),
         openRaftLog: observedLogs(host, () => this.hostsWithDiskErrors.add(host)),
+        raftLimits: this.#options.raftLimits,
         pbft: simPbftDependencies(host, storage, () => this.hostsWithDiskErrors.add(host)),
         onHalt: (error) => {
           this.haltedHosts.add(host.name);

@@ -32,8 +32,6 @@ export interface SpawnNodeOptions
   readonly protocols?: readonly PeerProtocol[];
   /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
   readonly meshHostsMax?: number | undefined;
-  /** Used by simulations. */
-  readonly raftLimits?: Partial<RaftLimits> | undefined;
 }
 
 /**
@@ -55,6 +53,8 @@ export interface SpawnNodeDependencies
   readonly solver?: Solver;
   /** Opens this host's Raft log. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
+  /** Lets a simulation take snapshots early. */
+  readonly raftLimits?: Partial<RaftLimits> | undefined;
   readonly pbft: PbftDependencies;
   readonly digest: SnapshotHasher;
   readonly clock: Clock;

@@ -346,7 +346,6 @@ function spawnConsensusGroup(
     host: id,
     dataDir,
     report,
-    raftLimits: options.raftLimits,
     trust: groupOptions?.trust ?? 'all',
     quarantineAt: groupOptions?.quarantineAt ?? 0,
     send: (peer, envelope) => links.send(peer, envelope),

@@ -9,7 +9,6 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type { RaftLimits } from '../../protocols/raft/limits.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { MigrationFlagTracker } from '../view/migration-flag-tracker.ts';
@@ -77,8 +76,6 @@ export interface EngineWiring {
   /** A random value that identifies this start of the agent. */
   readonly nonce: string;
   readonly electionMs: number;
-  /** Lets a simulation take snapshots early. */
-  readonly raftLimits?: Partial<RaftLimits> | undefined;
   /**
    * Sends a message to the peer's consensus engine. The message is delivered only if both hosts are
    * on the same log; the cluster starts a new log when it changes its engine or its PBFT voters.

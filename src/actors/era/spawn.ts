@@ -36,7 +36,7 @@ export interface SpawnGroupOptions
   extends EraDependencies,
     OpenedGroup,
     Pick<SpawnOwnerOptions, 'addNote'>,
-    Pick<EngineWiring, 'electionMs' | 'raftLimits' | 'send' | 'report' | 'onHalt'>,
+    Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
     Pick<EraChangeProposerOptions, 'trust' | 'quarantineAt'> {
   readonly dataDir: string;
 }
@@ -55,7 +55,7 @@ export interface SpawnedGroup {
 }
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
-  const { host, boot, era, electionMs, raftLimits, send, report, onHalt } = options;
+  const { host, boot, era, electionMs, send, report, onHalt } = options;
   const { introduction, history, divergedAt } = boot.cluster;
   const introductionStore = new OwnIntroductionStore(options.storage, ({ code, message }) =>
     report({ code }, message),
@@ -86,7 +86,6 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     nonce: boot.nonce,
     mayVote: () => peerAdmission.mayVote,
     electionMs,
-    raftLimits,
     send,
     report,
     onHalt,

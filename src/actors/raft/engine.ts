@@ -6,6 +6,7 @@
 
 import type { Configuration } from '../../protocols/raft/data.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
+import type { RaftLimits } from '../../protocols/raft/limits.ts';
 import type { OpenedRaftLog, OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import type { Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
@@ -34,6 +35,7 @@ import { spawnReplica } from './replica.ts';
 export interface RaftDependencies extends EngineDependencies {
   /** Opens the Raft log. The replica that uses the log closes it. */
   readonly openRaftLog: OpenRaftLog;
+  readonly raftLimits?: Partial<RaftLimits> | undefined;
 }
 
 type RaftOptions = RaftDependencies & EraMembership & EngineWiring;
