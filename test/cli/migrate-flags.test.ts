@@ -26,7 +26,7 @@ test('each flag of a migration sets the option of its row', () => {
 });
 
 test('a flag that is not given leaves its option to the agent', () => {
-  assert.deepEqual(parseMigrateFlags(), { disks: 'shared' });
+  assert.deepEqual(parseMigrateFlags(), {});
 });
 
 test('a malformed number is refused under the name of its flag', () => {

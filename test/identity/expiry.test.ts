@@ -29,11 +29,11 @@ test('a certificate or CRL that expires within 30 days causes a warning with the
   const [list, ...more] = at(listEndsMs - 29 * DAY_MS);
   assert.match(list ?? '', /^the CRL .* is valid until .*dwcp keys crl/);
   assert.deepEqual(more, []);
-  assert.ok(at(nodeEndsMs - 31 * DAY_MS).every((each) => !/of this node/.test(each)));
+  assert.ok(at(nodeEndsMs - 31 * DAY_MS).every((each) => !/of this host/.test(each)));
   assert.ok(
     at(nodeEndsMs - 29 * DAY_MS).some((each) =>
-      /of this node is valid until.*keys issue a/.test(each),
+      /of this host is valid until.*keys issue a/.test(each),
     ),
   );
-  assert.ok(at(nodeEndsMs + 1).some((each) => /of this node expired on/.test(each)));
+  assert.ok(at(nodeEndsMs + 1).some((each) => /of this host expired on/.test(each)));
 });

@@ -16,7 +16,9 @@ function guardOfCommit(
   state: ReplicatedState,
 ): Lease | undefined {
   const migration = state.get(vm)?.migration;
-  return ifHeld ?? (migration?.migrationId === migrationId ? migration.ifHeld : undefined);
+  return (
+    ifHeld ?? (migration && migration.migrationId === migrationId ? migration.ifHeld : undefined)
+  );
 }
 
 /** A command that took effect during its term must not be reported as refused when it is retried. */

@@ -42,6 +42,8 @@ it('only the cutover of a held migration throttles, and a broken link ends both'
   play(['sharedRam'], function* (op, qemu, from, to) {
     const ids = { migrationId: 'abcdef012345', transferId: 0xabcdef012345 };
     const options = { to: to.name, hold: true, maxDowntimeMs: 1, maxBandwidth: 1_000_000 };
+    // No round may happen to leave so little that the cutover needs no throttle.
+    Object.assign(qemu, { operationUs: 100 });
     const hold = () => op.migrations(from).find(({ guest }) => guest === 'db')?.hold;
     function* expectFullSpeedWhileHeld(): Script {
       for (let looks = 0; looks < 100; looks += 1) {

@@ -101,8 +101,10 @@ const method = (name: string, isStream: boolean) => ({
   path: `/Echo/${name}`,
   requestStream: isStream,
   responseStream: isStream,
-  ...{ requestSerialize: Buffer.from, responseSerialize: Buffer.from },
-  ...{ requestDeserialize: String, responseDeserialize: String },
+  requestSerialize: Buffer.from,
+  responseSerialize: Buffer.from,
+  requestDeserialize: String,
+  responseDeserialize: String,
 });
 const ECHO = { once: method('once', false), each: method('each', true) };
 
