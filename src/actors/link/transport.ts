@@ -138,7 +138,7 @@ class Transport {
 
   #log(listener: string, { count, error }: RefusedConnections): void {
     const { code, errno, message } = error;
-    this.#options.log?.({ listener, count, code, errno }, `refused a connection: ${message}`);
+    this.#options.log?.({ listener, count, code, errno }, `refused: ${message}`);
   }
 
   close(): void {
