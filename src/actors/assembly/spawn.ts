@@ -257,7 +257,6 @@ function spawnActors(
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
       ...withHostRecord(member, view, self),
-      address: member.address ?? peers.addressOf(member.host),
       ...vms.remainingShutdownWaitOf(member.host),
       ...(placement.drains.isWitness(member.host)
         ? { isWitness: true }

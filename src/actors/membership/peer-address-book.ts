@@ -10,7 +10,7 @@ import type { GroupHost } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DialledAddress, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { formatAddress, isSameAddress, isWildcardAddress } from '../../util/input/address.ts';
+import { isSameAddress, isWildcardAddress } from '../../util/input/address.ts';
 import { readJson } from '../../util/input/json.ts';
 import { address as addressForm } from '../../util/input/schemas.ts';
 import type { ActorRef } from '../host/system.ts';
@@ -171,13 +171,6 @@ export class PeerAddressBook {
     const [hasMoved, agrees] = [isFollowed && !isCurrent, !isFollowed && isCurrent];
     if (hasMoved || agrees) this.#movedPeers.set(peer, address, () => {});
     if (hasMoved) this.#addToTransport(peer.id);
-  }
-
-  /** Of a peer or of this host, as `HOST:PORT`. */
-  addressOf(id: string): string | null {
-    const peer = this.#recordOf(id);
-    const address = id === this.#options.self ? this.own : peer && this.#movedPeers.current(peer);
-    return address ? formatAddress(address) : null;
   }
 
   /** The address of a peer that has moved, unless the configuration or the log has it too. */

@@ -4,6 +4,7 @@ import { actorsByNode } from '../../actors/assembly/node-actors.ts';
 import { isUnfinished } from '../../actors/view/view.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
+import { formatAddress } from '../../util/input/address.ts';
 import { healthOf } from '../health.ts';
 import { clusterVms } from '../inventory.ts';
 import { describeStep } from '../migration-text.ts';
@@ -99,13 +100,24 @@ export class WebUiViewBuilder {
   }
 
   #hosts(): readonly (readonly [string, object])[] {
-    const members = new Map(this.#node.groupMembers().map((member) => [member.host, member]));
+    const members = new Map(this.#membersWithAddresses().map((member) => [member.host, member]));
     const links = new Map(this.#node.peers().map((peer) => [peer.id, linkDocument(peer)]));
     const ownerByVm = new Map(this.#node.owners().map(({ vm, owner }) => [vm, owner]));
     return [...new Set([...members.keys(), ...links.keys()])].map((host) => [
       host,
       { host, ...memberFields(members.get(host), ownerByVm), link: links.get(host) ?? null },
     ]);
+  }
+
+  /** The log has no addresses of the initial hosts, which know each other from their configuration. */
+  #membersWithAddresses(): readonly GroupMember[] {
+    const peers = actorsByNode.get(this.#node)?.peers;
+    const addresses = new Map(peers?.list().map((peer) => [peer.id, formatAddress(peer)]));
+    if (peers?.own) addresses.set(this.#node.id, formatAddress(peers.own));
+    return this.#node.groupMembers().map((member) => ({
+      ...member,
+      address: member.address ?? addresses.get(member.host) ?? null,
+    }));
   }
 
   #groupDocuments(): readonly (readonly [string, object])[] {

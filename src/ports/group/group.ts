@@ -12,7 +12,10 @@ export interface GroupMember {
   readonly host: string;
   /** A `joining` host becomes a voter as soon as it has caught up with the log. */
   readonly vote: 'yes' | 'joining' | 'no';
-  /** As `host:port`, from the replicated log or else this host's configuration. Null if unknown. */
+  /**
+   * The member's listening address as `host:port`. Null if the replicated log has none, so that it
+   * is known only from configuration files.
+   */
   readonly address: string | null;
   /**
    * True when a link to the member is up or, in a large cluster, will be opened on demand. Null for

@@ -58,11 +58,6 @@ for (const setup of ['joined', 'configured'] as const) {
     site.restart(NAMES);
     site.awaitLinks();
     site.group.adopts('c', 'vm1');
-    const members = site.group.node('a').members();
-    assert.deepEqual(
-      members.map(({ address }) => address),
-      ['a:7100', 'b:7100', 'c:7100'],
-    );
   });
 }
 
@@ -138,8 +133,8 @@ test('a host behind NAT is dialled at the ports that it advertises', () => {
   const advertised = { advertise: { host: 'c', port: 17_000 }, advertiseBulkPort: 17_001 };
   const group = behindNat(({ name }) => (name === 'c' ? advertised : {}));
   assert.equal(refusal(group.join('c', 'a')), 'done');
-  const { view, log } = group.node('a');
-  group.until(() => log.machine.hosts.get('c')?.address === 'c:17000', 'the log has the address');
+  const { view, members } = group.node('a');
+  group.until(() => members()[1]?.address === 'c:17000', 'the log has the address');
   assert.equal(view.links.get('c')?.counters().streams, 1);
 });
 
