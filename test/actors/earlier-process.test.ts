@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { VmOffRecords } from '../../src/actors/node/custody/off-records.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { type AdoptionDependencies, VmAdopter } from '../../src/actors/vms/adoption.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
@@ -38,4 +39,21 @@ test("a refused start names the VM's earlier process on this host, by what is be
 test("no earlier process is blamed for a VM that is off, has ended here, or is another host's", () => {
   for (const facts of [{}, { owner: 'a', hasEnded: true }, { owner: 'b' }])
     assert.equal(refusalOnA(facts), undefined);
+});
+
+function adopterAfterReleasedProcessExited() {
+  const log = new OwnershipMachine();
+  log.apply({ type: 'register', vm: 'v', host: 'a' });
+  const entry = log.get('v');
+  const ownership = { get: () => entry, list: () => [entry], history: () => null, onChange() {} };
+  const records = { host: 'a', ownership, storage: { put() {} }, isProcessAlive: () => false };
+  const offRecords = new VmOffRecords(records as never, new Map());
+  offRecords.recordRelease('v', { pid: 71, startTicks: 1, epoch: entry?.epoch ?? 0 });
+  const checks = () => ({ knowledge: { hasProcess: () => false } });
+  return new VmAdopter({ host: 'a', view: new NodeView(), ownership, offRecords, checks } as never);
+}
+
+test('the first question after a released process has exited already finds the VM off', () => {
+  assert.equal(adopterAfterReleasedProcessExited().earlierProcessRefusal('v'), null);
+  assert.deepEqual(adopterAfterReleasedProcessExited().strandedVms(), []);
 });

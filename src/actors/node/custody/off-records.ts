@@ -72,7 +72,11 @@ export class VmOffRecords {
     ownership.onChange((vm, currentOwnership) => this.#onOwnershipChanged(vm, currentOwnership));
   }
 
-  get(vm: string): VmOffRecord | null {
+  /** A released process that has exited by now is recorded as ended first. */
+  get(vm: string): StoredOffRecord | null {
+    const released = this.#records.get(vm)?.released;
+    if (released !== undefined && this.#dependencies.isProcessAlive?.(released) === false)
+      this.endRelease(vm);
     return this.#records.get(vm) ?? null;
   }
 
@@ -99,13 +103,9 @@ export class VmOffRecords {
     );
   }
 
-  /** The VM's released process, if it may still run. One that has exited is recorded as ended. */
+  /** The VM's released process, if it may still run. */
   releasedProcessOf(vm: string): ReleasedProcess | null {
-    const released = this.#records.get(vm)?.released;
-    if (released === undefined) return null;
-    if (this.#dependencies.isProcessAlive?.(released) !== false) return released;
-    this.endRelease(vm);
-    return null;
+    return this.get(vm)?.released ?? null;
   }
 
   /** From now on, the VM's released process prevents no start. */
