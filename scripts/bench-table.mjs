@@ -18,6 +18,15 @@ const OURS = 'dwcp';
 const DEFAULT_PEER = /^QEMU, one stream(, unfinished)?$/;
 const POSTCOPY_PEER = /post-copy/;
 const UNFINISHED = /, unfinished$/;
+/** The README's cases, from the slowest link to the fastest, so that it also shows where dwcp loses. */
+const README_CASES = {
+  'busy-database': 'a busy database',
+  'whole-vm': 'a Debian server, with its disk copied',
+  server: 'a Debian server, whose page cache dwcp finds on the shared disk',
+  'server-no-disk': 'the same, if dwcp finds none of it there',
+  'real-guest': 'a key-value server',
+  'private-ram': 'mostly random memory',
+};
 
 function spread(samples, unit) {
   const sorted = samples.map((sample) => sample / unit).sort((a, b) => a - b);
@@ -31,15 +40,49 @@ function figure(value) {
   return value >= 100 ? value.toFixed(0) : value.toFixed(1);
 }
 
-/** The README's table: one row for each case, with every target that it missed. */
-function headlineSummary({ commit, machine, results }) {
+function readmeTable({ commit, machine, results }) {
+  const rows = Object.entries(README_CASES).map(([name, vm]) => {
+    const result = results.find((each) => each.case.startsWith(`${name}: `));
+    if (result === undefined) throw new Error(`${SAVED} lacks the README's case ${name}`);
+    return readmeRow(vm, result);
+  });
   return [
-    `Medians of ${results[0].ours.samples.length} runs in turns. ${circumstances(machine, commit)}`,
+    "| VM | link | dwcp | QEMU's default | QEMU's best tuning |",
+    '|---|---|--:|--:|--:|',
+    ...rows,
     '',
+    `Medians of ${results[0].ours.samples.length} runs. ${circumstances(machine, commit)}`,
+  ].join('\n');
+}
+
+function readmeRow(vm, { case: title, ours, peers }) {
+  const { byDefault, tuned } = peersByKind(peers);
+  const sides = [{ ...ours, name: OURS }, byDefault, tuned];
+  const finished = sides.filter((side) => !UNFINISHED.test(side.name));
+  const fastestMs = Math.min(...finished.map(({ median }) => median));
+  const cell = ({ name, median }) => {
+    const time = `${figure(median / 1000)} s`;
+    if (UNFINISHED.test(name)) return `not done after ${time}`;
+    return `${median === fastestMs ? `**${time}**` : time}${name.includes('TLS') ? ' with TLS' : ''}`;
+  };
+  const [link] = /\d+ [MG]bit\/s|loopback/.exec(title);
+  return row([vm, link, ...sides.map(cell)]);
+}
+
+function peersByKind(peers) {
+  const byDefault = peers.find((peer) => DEFAULT_PEER.test(peer.name));
+  const postcopy = peers.find((peer) => POSTCOPY_PEER.test(peer.name));
+  const tuned = peers.find((peer) => peer !== byDefault && peer !== postcopy);
+  return { byDefault, postcopy, tuned };
+}
+
+/** One row for each case, with every target that it missed. */
+function summaryTable(results) {
+  return [
     "| case | work | dwcp, s | QEMU's default, s | post-copy, s | best tuning, s | ratio (target) | downtime ms, dwcp / peer | work lost s, dwcp / peer | missed |",
     '|---|---|--:|--:|--:|---|---|--:|--:|---|',
     ...results.map(summaryRow),
-  ].join('\n');
+  ];
 }
 
 function summaryRow({ case: title, ours, peers, targets, details }) {
@@ -47,9 +90,7 @@ function summaryRow({ case: title, ours, peers, targets, details }) {
   const seconds = (side) =>
     side ? `${UNFINISHED.test(side.name) ? 'over ' : ''}${(side.median / 1000).toFixed(2)}` : '';
   const [first] = peers;
-  const byDefault = peers.find((peer) => DEFAULT_PEER.test(peer.name));
-  const postcopy = peers.find((peer) => POSTCOPY_PEER.test(peer.name));
-  const tuned = peers.find((peer) => peer !== byDefault && peer !== postcopy);
+  const { byDefault, postcopy, tuned } = peersByKind(peers);
   const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what)));
   const against = first === byDefault ? 'the default' : 'the best tuning';
   const pair = (what, format) => {
@@ -62,7 +103,7 @@ function summaryRow({ case: title, ours, peers, targets, details }) {
     work,
     ...[ours, byDefault, postcopy].map(seconds),
     tuned ? `${seconds(tuned)} (${tuned.name.replace(/^QEMU,? /, '')})` : '',
-    first ? `**${first.ratio.median.toFixed(2)}** of ${against} (${targets[0].target})` : '',
+    first ? `${first.ratio.median.toFixed(2)} of ${against} (${targets[0].target})` : '',
     pair('downtime', (ms) => ms.toFixed(0)),
     pair('work lost', (ms) => (ms / 1000).toFixed(1)),
     [...missed].join(', '),
@@ -81,8 +122,20 @@ function headlineDetails({ commit, machine, results }) {
     ...halves(result).flatMap((half) => [`### ${half.case}`, '', ...figureTable(half), '']),
     ...targetTable(result.targets),
   ]);
-  const head = `${circumstances(machine, commit)} Median (least to most).`;
-  return ['## Figures', '', head, '', ...sections].join('\n');
+  return [
+    '## Summary',
+    '',
+    `Medians of ${results[0].ours.samples.length} runs in turns. ${circumstances(machine, commit)}`,
+    "A ratio is the median of each round's ratio.",
+    '',
+    ...summaryTable(results),
+    '',
+    '## Figures',
+    '',
+    'Median (least to most).',
+    '',
+    ...sections,
+  ].join('\n');
 }
 
 function targetTable(targets) {
@@ -155,4 +208,4 @@ function merge(paths) {
 const files = process.argv.slice(2).filter((arg) => arg !== '--check');
 if (files.length > 0) merge(files);
 update('bench/results/headline.md', headlineDetails);
-update('README.md', headlineSummary);
+update('README.md', readmeTable);
