@@ -16,7 +16,7 @@ import { absolutePathSchema } from './vmm/disk-parameters.ts';
 import { launchSchema } from './vmm/launch-data.ts';
 import type { StoredSpec } from './vms.ts';
 import type { UsedVolume } from './volumes.ts';
-import type { DiskSpace } from './warnings.ts';
+import type { MigrationWarnings } from './warnings.ts';
 
 const FILES_MAX = 256;
 
@@ -91,8 +91,11 @@ export interface StoppedVmHost {
   ): void;
   /** Fails unless this host's allow list permits the VM, with its files as they are here now. */
   admit(description: GuestDescription<StoppedLaunch>, done: Completion<void>): void;
-  /** A dry run of `receive`. */
-  check(description: GuestDescription<StoppedLaunch>, done: Completion<DiskSpace | null>): void;
+  /** `admit`, and a dry run of `receive`. */
+  check(
+    description: GuestDescription<StoppedLaunch>,
+    done: Completion<MigrationWarnings | null>,
+  ): void;
   /** Adds the copied files to `rest`. Until `settle`, the VM cannot start from them. */
   receive(
     options: IncomingOptions<StoppedLaunch>,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { EMPTY_TRANSFER_PROGRESS } from '../../src/actors/migration/progress.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../src/ports/hypervisor/outgoing.ts';
 import { ConfidenceEstimator } from '../../src/protocols/forecast/confidence.ts';
 import {
   estimateMigrationMs,

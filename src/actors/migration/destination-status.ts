@@ -1,5 +1,7 @@
 /** Builds the destination's status of a migration from what the source reports about its rounds. */
+
 import type { HoldStatus } from '../../api.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../ports/hypervisor/outgoing.ts';
 import {
   type DestinationResult,
   type DestinationStateMachine,
@@ -9,7 +11,7 @@ import {
 import type { MigrationMessage } from '../../protocols/migration/types.ts';
 import { toProblem } from '../view/view.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
-import { EMPTY_TRANSFER_PROGRESS, finalPhase, PUBLIC_PHASE_OF_DESTINATION } from './progress.ts';
+import { finalPhase, PUBLIC_PHASE_OF_DESTINATION } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
 
 type RoundDone = MigrationMessage & { type: 'roundDone' };

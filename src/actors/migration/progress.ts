@@ -9,19 +9,6 @@ import { PAGE_BYTES } from '../../util/pages.ts';
 
 export type TransferCounters = TransferProgress & SharedDiskReadCounters;
 
-export const EMPTY_TRANSFER_PROGRESS: TransferProgress = {
-  zeroPages: 0,
-  duplicatePages: 0,
-  deltaPages: 0,
-  compressedPages: 0,
-  rawPages: 0,
-  rawBytes: 0,
-  wireBytes: 0,
-  ackedBytes: 0,
-  remainingBytes: 0,
-  dirtyBytesPerSec: 0,
-};
-
 /** Adds the counters of earlier attempts to those of the current one. */
 export function addCounters(current: TransferCounters, before: TransferCounters): TransferCounters {
   return {

@@ -1,7 +1,9 @@
 /**
  * Collects the source's measurements of a migration, and builds the status and receipt for users.
  */
+
 import type { HoldStatus, MigrationReceipt, MovedDisk } from '../../api.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../ports/hypervisor/outgoing.ts';
 import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
@@ -19,7 +21,6 @@ import { firstRoundBytesOf } from './parameters.ts';
 import {
   addCounters,
   CompressionRatioMeter,
-  EMPTY_TRANSFER_PROGRESS,
   finalPhase,
   GoodputMeter,
   publicPhase,

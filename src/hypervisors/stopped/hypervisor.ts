@@ -9,7 +9,7 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { LoggedVm, StoppedLaunch, StoppedVm } from '../../ports/stopped-vm.ts';
-import type { DiskSpace, MigrationWarnings } from '../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import {
@@ -49,7 +49,7 @@ export class StoppedHypervisor implements Hypervisor {
     description: GuestDescription<StoppedLaunch>,
     done: Completion<MigrationWarnings | null>,
   ): void {
-    runSteps(this.#dependencies.clock, this.#check(description), done);
+    this.#dependencies.host.check(description, done);
   }
 
   kill(_: GuestReference, done: Completion<void>): void {
@@ -81,12 +81,5 @@ export class StoppedHypervisor implements Hypervisor {
     // The VM is admitted again once it has arrived, because the header of an image can name any file.
     const rest = new NoMemoryIncoming(clock, guest, admit);
     return yield* call<IncomingGuest>((done) => host.receive(options, rest, done));
-  }
-
-  *#check(description: GuestDescription<StoppedLaunch>): Steps<MigrationWarnings | null> {
-    const { host } = this.#dependencies;
-    yield* call<void>((done) => host.admit(description, done));
-    const diskSpace = yield* call<DiskSpace | null>((done) => host.check(description, done));
-    return diskSpace && { warnings: [], notes: [], diskSpace };
   }
 }

@@ -1,6 +1,7 @@
 /** Both sides of a migration without memory. The copying of disks wraps them as it does any other. */
 
 import type { Clock } from '../../ports/clock.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../ports/hypervisor/outgoing.ts';
 import type {
   Guest,
   GuestReference,
@@ -14,18 +15,6 @@ import { type Digests, PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 const EMPTY_ROUND: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: false };
-const NO_PROGRESS: TransferProgress = {
-  zeroPages: 0,
-  duplicatePages: 0,
-  deltaPages: 0,
-  compressedPages: 0,
-  rawPages: 0,
-  rawBytes: 0,
-  wireBytes: 0,
-  ackedBytes: 0,
-  remainingBytes: 0,
-  dirtyBytesPerSec: 0,
-};
 
 /** A port never answers inside the call. */
 export function answerLater<T>(clock: Clock, done: Completion<T>, value: T): void {
@@ -62,7 +51,7 @@ export class NoMemoryOutgoing implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    return NO_PROGRESS;
+    return EMPTY_TRANSFER_PROGRESS;
   }
 
   digests(_firstPage: number, pageCount: number, done: Completion<Digests>): void {

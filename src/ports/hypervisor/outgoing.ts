@@ -136,3 +136,16 @@ export interface TransferProgress extends PageClasses {
   /** For each copied disk: the image at the destination, and the disk's share of `wireBytes`. */
   readonly disks?: readonly { readonly file: string; readonly wireBytes: number }[];
 }
+
+export const EMPTY_TRANSFER_PROGRESS: TransferProgress = {
+  zeroPages: 0,
+  duplicatePages: 0,
+  deltaPages: 0,
+  compressedPages: 0,
+  rawPages: 0,
+  rawBytes: 0,
+  wireBytes: 0,
+  ackedBytes: 0,
+  remainingBytes: 0,
+  dirtyBytesPerSec: 0,
+};

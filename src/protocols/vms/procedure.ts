@@ -377,6 +377,13 @@ export abstract class Procedure<Phase extends string, Result> implements VmProce
 
 export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'new' | 'ended'>;
 
+/** For a procedure that waits for one thing at most. */
+export const SINGLE_WAIT: ProcedureTransitions<'waiting'> = {
+  new: ['waiting', 'ended'],
+  waiting: ['ended'],
+  ended: [],
+};
+
 /**
  * Whether this host may act on a single peer's request: true under Raft, false under PBFT, where a
  * peer may be malicious.

@@ -13,6 +13,7 @@ import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
+  SINGLE_WAIT,
   trustsPeers,
   type VmEffects,
   type VmInput,
@@ -229,23 +230,17 @@ export class AttestFencing extends Procedure<AttestFencingPhase, void> {
   }
 }
 
-const DROP_COPIES_TRANSITIONS: ProcedureTransitions<'dropping'> = {
-  new: ['dropping', 'ended'],
-  dropping: ['ended'],
-  ended: [],
-};
-
 /** Makes room for a failover. It takes no peer's word for the death of the VM's owner. */
-export class DropHeldCopies extends Procedure<'dropping', void> {
+export class DropHeldCopies extends Procedure<'waiting', void> {
   constructor(vm: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, DROP_COPIES_TRANSITIONS);
+    super(vm, knowledge, SINGLE_WAIT);
   }
 
-  protected advance(phase: 'dropping' | 'new'): VmEffects<void> {
+  protected advance(phase: 'waiting' | 'new'): VmEffects<void> {
     const from = this.knowledge.log().get(this.vm)?.owner ?? '';
     const shouldDropHeldCopies = phase === 'new' && this.knowledge.deadHosts().includes(from);
     return shouldDropHeldCopies
-      ? this.enter('dropping', { type: 'dropCopies', from })
+      ? this.enter('waiting', { type: 'dropCopies', from })
       : this.succeed();
   }
 }

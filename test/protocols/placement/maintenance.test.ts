@@ -44,7 +44,7 @@ test('a drain waits for a job if one host would take the VM afterwards, and neve
   assert.deepEqual(temporaryObstaclesOf(drainRefusedBy({ b: LOCAL_DISK, c: LOCAL_DISK })), []);
 });
 
-test('no further plan follows one that was stopped, failed for good or delivered a different VM', () => {
+test('no further plan follows one that was stopped, failed permanently or delivered a different VM', () => {
   const obstacleCount = (state: PlannedMove['state'], code?: string): number => {
     const problem = code === undefined ? null : { code, message: '', hint: null };
     const moves = [{ vm: 'db', from: 'a', to: 'b', memoryBytes: 1, state, problem }];

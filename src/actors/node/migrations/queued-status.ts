@@ -1,7 +1,8 @@
 /** The status of a migration that waits in the queue, or has ended there. */
+
 import type { MigrationPhase, MigrationStatus } from '../../../api.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../../ports/hypervisor/outgoing.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import { EMPTY_TRANSFER_PROGRESS } from '../../migration/progress.ts';
 import { type NodeView, toProblem } from '../../view/view.ts';
 import type { MigrateCommand } from '../messages.ts';
 

@@ -18,7 +18,7 @@ import type {
 } from '../../../ports/stopped-vm.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
-import type { DiskSpace } from '../../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
@@ -134,10 +134,12 @@ class RealStoppedVms {
     }
   }
 
-  check(description: Description): Promise<DiskSpace | null> {
+  async check(description: Description): Promise<MigrationWarnings | null> {
+    await this.admit(description);
     const { dataDir } = this.#options;
     const reserved = [...reservedTargetsOf(dataDir)];
-    return checkTargets(dataDir, this.#withTargets(description), reserved, true);
+    const diskSpace = await checkTargets(dataDir, this.#withTargets(description), reserved, true);
+    return diskSpace && { warnings: [], notes: [], diskSpace };
   }
 
   async receive(

@@ -13,7 +13,7 @@ const TEMPORARY_ERROR_CODES: ReadonlySet<string> = new Set([
 
 /**
  * What a proposed or ended plan's VMs wait for, one sentence each. Empty if another plan would be
- * of no use, or would repeat a migration that has failed for good.
+ * of no use, or would repeat a migration that has failed permanently.
  */
 export function temporaryObstaclesOf({ goal, moves: migrations, stays }: Plan): readonly string[] {
   const problems = migrations.flatMap(({ vm, state, problem }) =>

@@ -7,32 +7,26 @@ import { DwcpError } from '../../../util/errors.ts';
 import {
   type HostKnowledge,
   Procedure,
-  type ProcedureTransitions,
+  SINGLE_WAIT,
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
 import { VOLUME_IN_USE_CODE } from '../writers/verdict.ts';
 import { homeHostOf } from './knowledge.ts';
 
-const TRANSITIONS: ProcedureTransitions<'reading'> = {
-  new: ['reading', 'ended'],
-  reading: ['ended'],
-  ended: [],
-};
-
-export class RefuseSavedMemory extends Procedure<'reading', void> {
+export class RefuseSavedMemory extends Procedure<'waiting', void> {
   constructor(vm: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, TRANSITIONS);
+    super(vm, knowledge, SINGLE_WAIT);
   }
 
-  protected advance(phase: 'reading' | 'new', input: VmInput): VmEffects<void> {
+  protected advance(phase: 'waiting' | 'new', input: VmInput): VmEffects<void> {
     const { self, domains, log } = this.knowledge;
     const [spec, history] = [domains.get(this.vm)?.spec, log().histories.get(this.vm)];
     if (spec === undefined) return this.succeed();
     if (phase === 'new') {
       const hasOwnedSinceDefinition = history?.lastOwner === self && history.lastEpoch > spec.epoch;
       const mayHaveLastRunHere = hasOwnedSinceDefinition || homeHostOf(spec, history) === self;
-      return mayHaveLastRunHere ? this.enter('reading', { type: 'readDomain' }) : this.succeed();
+      return mayHaveLastRunHere ? this.enter('waiting', { type: 'readDomain' }) : this.succeed();
     }
     assert(input.type === 'domainRead', 'a read is answered with the domain');
     if (!input.domain?.isSaved || input.domain.uuid !== spec.uuid) return this.succeed();

@@ -11,6 +11,7 @@ import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
+  SINGLE_WAIT,
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
@@ -123,16 +124,10 @@ function oldHostsError(vm: string, { log }: HostKnowledge): DwcpError {
   });
 }
 
-const AWAIT_TRANSITIONS: ProcedureTransitions<'waiting'> = {
-  new: ['waiting', 'ended'],
-  waiting: ['ended'],
-  ended: [],
-};
-
 /** Waits until the VM can start again after its migration. The result is false if that takes long. */
 export class AwaitUnregistered extends Procedure<'waiting', boolean> {
   constructor(vm: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, AWAIT_TRANSITIONS);
+    super(vm, knowledge, SINGLE_WAIT);
   }
 
   protected advance(phase: 'waiting' | 'new', input: VmInput): VmEffects<boolean> {
