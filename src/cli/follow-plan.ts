@@ -76,12 +76,13 @@ function remedyFor({ goal, moves: migrations, stays }: Plan): string {
   if (busy !== undefined)
     return `Allow the downtime that they name: run the command again with --max-downtime-ceiling MS, or after: ${shell`dwcp vm set ${busy.vm} --max-downtime MS`}`;
   const obeysSetting = ['evacuate', 'restore'].includes(goal.type) && goal.disks === undefined;
-  const needsCopy = stays.some(({ refusals }) =>
-    refusals.some(({ problem }) => problem?.hint?.includes('--disks auto')),
+  const hasLocalDisks = stays.some(({ refusals }) =>
+    refusals.some(({ problem }) => problem?.code === 'ERR_DWCP_LOCAL_DISK'),
   );
-  return obeysSetting && needsCopy
-    ? 'To copy local disks in every drain, run "dwcp config set drain.disks auto", and the command again.'
-    : 'Fix the cause and run the command again.';
+  const retry = 'Fix the cause and run the command again.';
+  return obeysSetting && hasLocalDisks
+    ? `${retry} To copy local disks in every drain: dwcp config set drain.disks auto`
+    : retry;
 }
 
 function printPlanProgress({ json }: JsonOption, previous: Plan | null, current: Plan): void {
