@@ -22,11 +22,16 @@ export interface GuestAbilities {
    * stream breaks.
    */
   readonly canReattach: boolean;
+  /**
+   * The VM runs while it migrates. If not, it has no memory and no downtime, so all of it is compared
+   * before the commit, and nothing starts at its destination.
+   */
+  readonly isLive: boolean;
 }
 
 export const ABILITIES_BY_GUEST_KIND: Readonly<Record<MigratedKind, GuestAbilities>> = {
-  memory: { postcopy: false, canReattach: true },
-  qemu: { postcopy: true, canReattach: false },
-  libvirt: { postcopy: false, canReattach: false },
-  stopped: { postcopy: false, canReattach: false },
+  memory: { postcopy: false, canReattach: true, isLive: true },
+  qemu: { postcopy: true, canReattach: false, isLive: true },
+  libvirt: { postcopy: false, canReattach: false, isLive: true },
+  stopped: { postcopy: false, canReattach: false, isLive: false },
 };

@@ -86,6 +86,7 @@ export function buildMigrationParameters(
   settings: SettingValues,
 ): Outcome<MigrationParameters> {
   const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
+  const { verify = 'after' } = options;
   const postcopyError = postcopyRefusal(kind, options, disks.length > 0);
   // Fail only if the operator explicitly asked for post-copy. As a default it is simply skipped.
   if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
@@ -104,8 +105,7 @@ export function buildMigrationParameters(
     launch,
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
     resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : settings['migrations.resumeGraceMs'],
-    // A stopped VM has no downtime to spare by comparing after the commit.
-    verify: kind === 'stopped' && options.verify !== 'off' ? 'strict' : (options.verify ?? 'after'),
+    verify: verify === 'off' || ABILITIES_BY_GUEST_KIND[kind].isLive ? verify : 'strict',
     allowPostcopy: postcopyError === null && (options.allowPostcopy ?? isPostcopyDefault),
     ...(disks.length === 0 ? {} : { disks }),
     ...(options.hold ? { isHeld: true } : {}),

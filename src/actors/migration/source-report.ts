@@ -14,6 +14,7 @@ import type {
   SourceStateMachine,
 } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
+import { isLive } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
 import { toProblem } from '../view/view.ts';
 import { mismatchErrorOf, summarizeVerification } from './comparison.ts';
@@ -95,7 +96,7 @@ export class SourceReportBuilder {
     const { vmPausedAtUs, phase } = this.#machine;
     if (vmPausedAtUs === null || this.#downtimeMs !== 0 || !PHASES_AFTER_DOWNTIME.has(phase))
       return;
-    if (this.#options.parameters.guestKind === 'stopped') return;
+    if (!isLive(this.#options.parameters)) return;
     this.#downtimeMs = (nowUs - vmPausedAtUs) / 1000;
     const requestedUs = this.#machine.hold?.cutoverRequestedAtUs ?? null;
     if (requestedUs !== null) this.#cutoverDurationMs = (nowUs - requestedUs) / 1000;
@@ -164,7 +165,7 @@ export class SourceReportBuilder {
       ],
       notes: this.receivedWarnings.notes,
       ...summarizeVerification(verification, this.#machine.isPostcopy),
-      ...(parameters.guestKind === 'stopped' && { isStopped: true, memory: null }),
+      ...(!isLive(parameters) && { isStopped: true, memory: null }),
     };
   }
 
@@ -227,8 +228,7 @@ export class SourceReportBuilder {
    */
   #statusReason(): string {
     const { reason, phase } = this.#machine;
-    const stoppedReason =
-      this.#options.parameters.guestKind === 'stopped' && STOPPED_VM_REASONS[phase];
+    const stoppedReason = !isLive(this.#options.parameters) && STOPPED_VM_REASONS[phase];
     if (stoppedReason) return stoppedReason;
     const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;
     return problem === null ? reason : `${reason} (${problem})`;

@@ -2,10 +2,12 @@
  * Numbers all pages of a VM in one range for verification: first its memory, then each disk that
  * migrates with it. Like memory, each disk is sent in rounds, over a transfer of its own.
  */
+
 import type { DiskDescription } from '../../ports/hypervisor.ts';
 import { DISKS_MAX } from '../../ports/vmm/disk-parameters.ts';
 import { assert } from '../../util/assert.ts';
 import type { MigrationParameters } from './types.ts';
+import { isLive } from './types.ts';
 
 /**
  * Disk transfer ids start here. A migration id has 48 bits, and the first two ranges of that size
@@ -53,8 +55,7 @@ export function pageCountOf(sizes: MigrationSizes): number {
  * because reading a whole disk would take too long during the downtime.
  */
 export function strictEndPageOf(parameters: MigrationParameters): number {
-  const isStopped = parameters.guestKind === 'stopped';
-  return isStopped ? pageCountOf(parameters) : memoryPageCountOf(parameters);
+  return isLive(parameters) ? memoryPageCountOf(parameters) : pageCountOf(parameters);
 }
 
 export function isVerifiedAfterResume(parameters: MigrationParameters): boolean {

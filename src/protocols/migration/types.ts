@@ -353,3 +353,7 @@ export function keepsPagesOnAgentRestart(parameters: MigrationParameters): boole
 export function recordKey(kind: MigrationRecord['kind'], id: string): string {
   return `${kind}/${id}`;
 }
+
+export function isLive({ guestKind }: Pick<MigrationParameters, 'guestKind'>): boolean {
+  return ABILITIES_BY_GUEST_KIND[guestKind].isLive;
+}

@@ -5,6 +5,7 @@
 
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../../api.ts';
+import { ABILITIES_BY_GUEST_KIND } from '../../../ports/guest-kinds.ts';
 import type { Hypervisor } from '../../../ports/hypervisor.ts';
 import { vmNameAndEpoch } from '../../../protocols/migration/destination.ts';
 import type { DifferenceMark } from '../../../protocols/migration/difference.ts';
@@ -267,7 +268,9 @@ export class SessionTable {
       to: id,
       hypervisor,
       getEmbedderPreparations: () =>
-        kind === 'stopped' ? NO_PREPARATIONS : this.#options.view.embedderPreparations,
+        ABILITIES_BY_GUEST_KIND[kind].isLive
+          ? this.#options.view.embedderPreparations
+          : NO_PREPARATIONS,
       bootId: this.#options.endReports?.bootId,
       shouldBootLostArrival: (vm, epoch) => this.#options.view.shouldBootLostArrival(vm, epoch),
       link: this.#links.get(from),

@@ -6,7 +6,7 @@
 
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type MigrationParameters, recordKey } from '../types.ts';
+import { isLive, type MigrationParameters, recordKey } from '../types.ts';
 import { buildAbortCommand } from './log.ts';
 import { deleteOutgoingRecord } from './outgoing-record.ts';
 import type { SourceState } from './state.ts';
@@ -70,11 +70,8 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
 }
 
 /** Adds the VM's location to the hint, because an operator asks that first. */
-function withVmLocationHint(
-  error: DwcpError,
-  { guestName, guestKind }: MigrationParameters,
-): DwcpError {
-  const locationHint = `"${guestName}" ${guestKind === 'stopped' ? 'stays' : 'keeps running'} at the source.`;
+function withVmLocationHint(error: DwcpError, parameters: MigrationParameters): DwcpError {
+  const locationHint = `"${parameters.guestName}" ${isLive(parameters) ? 'keeps running' : 'stays'} at the source.`;
   return new DwcpError(error.code, error.message, {
     hint: error.hint === null ? locationHint : `${locationHint} ${error.hint}`,
     cause: error,

@@ -3,13 +3,13 @@
 import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership/types.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
 import { leaseLostError } from '../../ownership/guards.ts';
+import { isLive } from '../types.ts';
 import type { SourceState } from './state.ts';
 
 export function buildPrepareCommand(state: SourceState): OwnershipCommand {
   const { parameters, self, to, asked } = state.options;
-  const { guestName: vm, epoch, migrationId } = parameters;
-  const { guestKind, memoryBytes } = parameters;
-  const event = guestKind === 'stopped' ? { detail: 'while stopped' } : { memoryBytes };
+  const { guestName: vm, epoch, migrationId, memoryBytes } = parameters;
+  const event = isLive(parameters) ? { memoryBytes } : { detail: 'while stopped' };
   const prepare = {
     type: 'prepare',
     vm,

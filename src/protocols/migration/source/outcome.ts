@@ -17,6 +17,7 @@ import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/type
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isEpochFromRecovery } from '../../ownership/recovery-record.ts';
 import { isVerifiedAfterResume } from '../page-space.ts';
+import { isLive } from '../types.ts';
 import { awaitResumeOrDiscardChoice, needsResumeOrDiscardChoice } from './claimed-copy.ts';
 import {
   askWhetherVmResumed,
@@ -182,7 +183,7 @@ export function onHistoryAndOwnerChanged(
 
 /** Behind any later owner than the next migration's, there may be a boot. */
 function doubtArrivalUnlessLive(state: SourceState, vm: VmOwnership | null): void {
-  if (state.hasPeerResumedVm || state.options.parameters.guestKind === 'stopped') return;
+  if (state.hasPeerResumedVm || !isLive(state.options.parameters)) return;
   state.isArrivalInDoubt =
     vm?.by.type !== 'migrated' || vm.epoch > state.options.parameters.epoch + 1;
 }
@@ -261,10 +262,10 @@ function onAborted(state: SourceState): void {
   const { code, message } =
     state.abortCause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
-  const { guestName, guestKind } = state.options.parameters;
+  const { parameters } = state.options;
   state.logDecision('abort', `the migration was aborted: ${message}`);
   state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
-    hint: `"${guestName}" ${guestKind === 'stopped' ? 'stays at the source' : 'runs at the source again'}; start the migration again.`,
+    hint: `"${parameters.guestName}" ${isLive(parameters) ? 'runs at the source again' : 'stays at the source'}; start the migration again.`,
   });
   resumeFrozenVm(state);
 }
@@ -352,9 +353,9 @@ function isAwaitingPeerResume({ phase }: SourceState): boolean {
 
 /** A destination unregisters a stopped VM once it has arrived, so only the history tells of that. */
 function hasArrivedStopped({ options, vmHistory }: SourceState): boolean {
-  const { guestKind, epoch } = options.parameters;
+  const { epoch } = options.parameters;
   const hasLeftHere = vmHistory?.lastEpoch === epoch && vmHistory.migratedFrom === options.self;
-  return guestKind === 'stopped' && hasLeftHere;
+  return !isLive(options.parameters) && hasLeftHere;
 }
 
 /** Whether this migration gave the VM its current owner. */
