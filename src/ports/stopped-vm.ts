@@ -134,7 +134,7 @@ export interface StoppedVmDriver<D extends Definition = Definition> {
   filesOfOthers?(name: string): Promise<readonly UsedFile[]>;
   /** Replaces what an earlier stay of the VM has left in libvirt. */
   define?(name: string, definition: D): Promise<void>;
-  /** As `define`, and adds the snapshots. */
+  /** Adds the snapshots. It deletes none, because it may be repeated after the source has lost its own. */
   install?(name: string, definition: D): Promise<void>;
   undefine?(name: string, definition: D): Promise<void>;
 }

@@ -121,14 +121,15 @@ export function unfreeze(
  * Kills the source VM after a migration. After an agent restart `outgoing` is null, so the VM is
  * killed through its own handle.
  */
-export function destroySource(
+export function* destroySource(
   outgoing: OutgoingMigration | null,
   { guest }: SourceSessionOptions,
-  done: Completion<void>,
-): void {
-  if (outgoing !== null) return outgoing.destroySource(done);
-  if (guest !== null) return guest.kill(done);
-  done(succeeded(undefined));
+  hasArrived: boolean,
+): Steps<void> {
+  if (outgoing !== null) yield* call<void>((done) => outgoing.destroySource(done));
+  else if (guest !== null) yield* call<void>((done) => guest.kill(done));
+  const stopped = guest?.stopped;
+  if (stopped && hasArrived) yield* call<void>((done) => stopped.retire(done));
 }
 
 export function compareReceived(

@@ -48,7 +48,7 @@ const STOPPED_VM_REASONS: Readonly<Partial<Record<SourcePhase, string>>> = {
   awaitLoaded: 'the destination is writing the files to its storage',
   strictVerify: 'comparing the files with their copies',
   freezing: 'checking that the VM has not changed',
-  committed: 'the destination owns the VM',
+  committed: 'the destination owns the VM, and is putting it in place',
   releasing: 'the destination owns the VM',
   settling: 'the VM stays stopped',
 };

@@ -25,6 +25,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../util/errors.ts';
+import { runStepsWithoutClock } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
 import { failUnreadRequests } from '../host/unread.ts';
 import { linkDownError } from '../link/errors.ts';
@@ -436,9 +437,8 @@ export class SourceSession {
       }
       case 'destroySource': {
         const onSourceDestroyed = done('destroySource');
-        return context.effect(() =>
-          destroySource(this.#outgoing, this.#options, onSourceDestroyed),
-        );
+        const steps = destroySource(this.#outgoing, this.#options, this.#machine.hasArrived);
+        return context.effect(() => runStepsWithoutClock(steps, onSourceDestroyed));
       }
       case 'finished':
         return this.#finish(effect.result, context);

@@ -3,6 +3,7 @@
 import { differenceError } from '../../protocols/migration/difference.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
+import { guestStateError } from '../../protocols/vms/adoption.ts';
 import { parkedError } from '../../protocols/vms/parking.ts';
 import { lostWriteError } from '../../protocols/vms/problems.ts';
 import { resumeRefusal } from '../../protocols/vms/resume.ts';
@@ -139,12 +140,7 @@ export class OperatorCommands {
   /** Delays the result of a stopped VM's migration, because the next command may be its start. */
   #onceVmCanStart(vm: string, done: MigrateCommand['done']): MigrateCommand['done'] {
     return (result) =>
-      this.#dependencies.options.stoppedVms?.awaitUnregistered(vm, (isFree) => {
-        if (!result.ok || (isFree.ok && isFree.value)) return done(result);
-        const { to, warnings } = result.value;
-        const warning = `${vm} cannot start until ${to} has put it in place; if that lasts, see the agent's log there`;
-        done(succeeded({ ...result.value, warnings: [...warnings, warning] }));
-      });
+      this.#dependencies.options.stoppedVms?.awaitUnregistered(vm, () => done(result));
   }
 
   release(name: string, done: Completion<void>, context: NodeContext): void {
@@ -173,6 +169,10 @@ export class OperatorCommands {
       const refusal = vmIsMigratingError(`stop "${guestName}"`, migrationId);
       return context.effect(() => done(failed(refusal)));
     }
+    if (guest.stopped)
+      return context.effect(() =>
+        done(failed(guestStateError(`"${guestName}" is in a migration`))),
+      );
     if (!force && guest.vmm && guest.parking.isParked)
       return context.effect(() => done(failed(parkedError(guestName, 'shut down'))));
     const ends = isHostShutdown ? null : this.#dependencies.options.endReports;

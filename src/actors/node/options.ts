@@ -54,8 +54,8 @@ export interface StoppedVmAccess {
   inspect(vm: string): Steps<Guest>;
   /** As `inspect`, and has the node manage the guest. From then on no host can start the VM. */
   register(vm: string): Steps<Guest>;
-  /** Completes with false if the VM cannot start again within a few seconds. */
-  awaitUnregistered(vm: string, done: Completion<boolean>): void;
+  /** Waits a few seconds at most until the VM can start again. */
+  awaitUnregistered(vm: string, done: Completion<void>): void;
 }
 
 /** Logs and emits an error that has no caller to return it to. */

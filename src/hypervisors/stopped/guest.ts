@@ -118,11 +118,13 @@ export class StoppedVmGuest implements Guest, StoppedGuest {
     this.#host.settle(name, vm, arrived, done);
   }
 
-  /** The cluster removes the definition that a failed arrival leaves. */
+  retire(done: Completion<void>): void {
+    this.#host.retire(this.reference.name, this.reference.vm, done);
+  }
+
+  /** The cluster removes the definition that stays behind, unless that has snapshots. */
   kill(done: Completion<void>): void {
-    const { name, vm, arrived } = this.reference;
-    if (arrived === undefined) this.#host.retire(name, vm, done);
-    else answerLater(this.#clock, done, undefined);
+    answerLater(this.#clock, done, undefined);
   }
 
   state(done: Completion<GuestState>): void {

@@ -117,6 +117,8 @@ export interface StoppedGuest extends DescribableGuest {
   readonly loggedImages: readonly OpenImage[];
   /** Makes the VM ready to start here. The log must have confirmed this host as owner. Idempotent. */
   settle(done: Completion<void>): void;
+  /** Deletes the source's definition and snapshots. The destination must have settled the VM. */
+  retire(done: Completion<void>): void;
 }
 
 export interface MemorySaver {

@@ -106,6 +106,7 @@ import {
 } from './source/verification.ts';
 import type { ThrottleTotals } from './throttle-meter.ts';
 import type { MigrationMessage, Timed } from './types.ts';
+import { isLive } from './types.ts';
 
 export type {
   PageComparisonResult,
@@ -211,6 +212,10 @@ export class SourceStateMachine {
    */
   get isMarkingFrozenCopyOutdated(): boolean {
     return this.#state.copyOutdatedMarkStatus === 'writing';
+  }
+  /** The destination has the VM in use, so nothing that the source still has is the only copy. */
+  get hasArrived(): boolean {
+    return this.#state.hasPeerResumedVm && !this.#state.isVmLostOrReassigned;
   }
   get isPastNoReturn(): boolean {
     return this.#state.isPastNoReturn;
@@ -321,7 +326,8 @@ function onDestinationMessage(state: SourceState, message: MigrationMessage): vo
     case 'loaded':
       return onPeerLoaded(state);
     case 'resumed':
-      return onPeerResumed(state, message.isWhole);
+      // A stopped VM is put in place only after this message. The log tells when it has been.
+      return isLive(state.options.parameters) ? onPeerResumed(state, message.isWhole) : undefined;
     case 'earlyResult':
       return onEarlyResult(state, message);
     case 'verifyResult':

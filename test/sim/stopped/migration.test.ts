@@ -1,7 +1,10 @@
 /** A stopped VM migrates between simulated agents. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Start } from '../../../src/protocols/vms/start.ts';
+import { Stop } from '../../../src/protocols/vms/stop.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
 import { HOSTS, Site } from './site.ts';
 
 test('a stopped VM migrates there and back, and can start as soon as its receipt has come', () => {
@@ -48,3 +51,39 @@ test('no host starts a stopped VM at any moment of its migration', () => {
   assert.ok(site.bootedHosts.length === 0 || site.readyHosts.has('b'));
   site.awaitReceipt();
 });
+
+for (const isShared of [false, true]) {
+  const disks = isShared ? 'shared' : 'local';
+
+  test(`the source keeps a VM with ${disks} disks until the destination has it in place`, () => {
+    const site = new Site(isShared);
+    site.settleError = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd does not run');
+    site.migrate('a', 'b');
+    site.pass(15);
+    assert.equal(site.group.node('a').ownership.get('db')?.owner, 'b');
+    const stopped = site.run(
+      'b',
+      new Stop('db', { force: true }, site.group.node('b').vms.knowledge),
+    );
+    assert.deepEqual([stopped.ok, site.result, [...site.readyHosts]], [false, null, ['a']]);
+    site.settleError = null;
+    site.awaitReceipt();
+    assert.deepEqual([...site.readyHosts], ['b']);
+  });
+
+  for (const claimant of ['a', 'c']) {
+    test(`the source keeps a VM with ${disks} disks that ${claimant} claims from a destination that died after the commit`, () => {
+      const site = new Site(isShared);
+      const { group } = site;
+      site.migrate('a', 'b');
+      group.until(() => group.node('b').view.heldStoppedVms.has('db'), 'b has answered the source');
+      site.pass(0.1);
+      group.host('b').crash();
+      site.pass(30);
+      const claim = { guestName: 'db', operator: 'op', parameters: { resumeCopy: true } };
+      group.node(claimant).actor.tell({ type: 'claim', ...claim, done: () => {} });
+      group.until(() => site.result !== null, 'the migration ends', 60);
+      assert.deepEqual([site.result?.ok, [...site.readyHosts]], [false, ['a']]);
+    });
+  }
+}

@@ -25,6 +25,7 @@ export class Site {
   readonly readyHosts: Set<string> = new Set(['a']);
   readonly bootedHosts: string[] = [];
   onRecord: (host: SimHost) => void = () => {};
+  settleError: DwcpError | null = null;
   result: Outcome<MigrationReceipt> | null = null;
 
   constructor(isShared: boolean, worldSeed: number = seed) {
@@ -115,6 +116,7 @@ export class Site {
       send: (_name, _options, rest, done) => slowly(() => done(succeeded(rest))),
       settle: (_name, _vm, arrived, done) =>
         slowly(() => {
+          if (this.settleError) return done(failed(this.settleError));
           if (arrived !== null) this.readyHosts.add(host.name);
           done(succeeded(undefined));
         }),

@@ -79,18 +79,20 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
 
   async define(name: string, domain: StoppedDomain): Promise<void> {
     await this.undefine(name, domain);
-    await toPromise((done) => this.#libvirt.define(formatXml(parseXml(domain.xml)), done));
+    await this.#define(domain);
   }
 
   async install(name: string, domain: StoppedDomain): Promise<void> {
     const id = { name, uuid: domain.uuid };
     const snapshots = await this.#validSnapshotsOf(name, domain);
-    await this.define(name, domain);
+    await this.#readInactive(id);
+    await this.#define(domain);
     if (snapshots.length === 0) return;
     const store = this.#host.snapshots;
     await toPromise((done) => store.write(id.uuid, snapshots, done));
     await this.#connected(async (libvirt) => {
-      for (const snapshot of snapshots)
+      const listed = await toPromise<readonly Snapshot[]>((done) => libvirt.snapshots(id, done));
+      for (const snapshot of missingFrom(listed, snapshots))
         await toPromise((done) => libvirt.defineSnapshot(id, snapshot, done));
       store.remove(id.uuid);
     }).catch((error) => {
@@ -110,6 +112,10 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
         await toPromise((done) => libvirt.deleteSnapshotMetadata(id, snapshot, done));
     });
     await toPromise((done) => this.#libvirt.undefine(name, domain, done));
+  }
+
+  #define({ xml }: StoppedDomain): Promise<unknown> {
+    return toPromise((done) => this.#libvirt.define(formatXml(parseXml(xml)), done));
   }
 
   #read(name: string): Promise<LocalDomain | null> {

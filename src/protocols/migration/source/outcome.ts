@@ -99,10 +99,7 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   }
   const { vm } = outcome.value;
   if (isOwnedThroughThisMigration(state, vm)) return onCommitted(state);
-  if (hasArrivedStopped(state)) {
-    onCommitted(state);
-    return onPeerResumed(state, false);
-  }
+  if (hasArrivedStopped(state)) return onArrivedStopped(state);
   if (vm?.owner !== state.options.self) return onOwnershipLost(state, vm);
   if (isStillPreparedInLog(state, vm)) return state.setTimer('ask', OUTCOME_QUERY_RETRY_US);
   if (isDestinationMissingPages(state)) return onOwnershipLost(state, vm);
@@ -128,8 +125,10 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
 
 export function onOwnershipApplied(state: SourceState, vm: VmOwnership | null): void {
   if (!isAwaitingOutcome(state)) return;
-  if (isOwnedThroughThisMigration(state, vm) && !state.options.isRestoredFrozen)
-    return onCommitted(state);
+  if (!state.options.isRestoredFrozen) {
+    if (isOwnedThroughThisMigration(state, vm)) return onCommitted(state);
+    if (vm === null && hasArrivedStopped(state)) return onArrivedStopped(state);
+  }
   if (!isStillPreparedInLog(state, vm)) proposeAbortToLearnOwner(state);
 }
 
@@ -150,6 +149,11 @@ function onCommitted(state: SourceState): void {
   state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   if (state.hasPeerResumedVm) return onPeerResumed(state, state.hasPeerReceivedAllPages);
   awaitPeerResumeConfirmation(state);
+}
+
+function onArrivedStopped(state: SourceState): void {
+  onCommitted(state);
+  onPeerResumed(state, false);
 }
 
 /**
@@ -351,7 +355,7 @@ function isAwaitingPeerResume({ phase }: SourceState): boolean {
   return phase === 'committed' || phase === 'unconfirmed' || phase === 'switching';
 }
 
-/** A destination unregisters a stopped VM once it has arrived, so only the history tells of that. */
+/** A destination unregisters a stopped VM once it is in place, so only the history tells of that. */
 function hasArrivedStopped({ options, vmHistory }: SourceState): boolean {
   const { epoch } = options.parameters;
   const hasLeftHere = vmHistory?.lastEpoch === epoch && vmHistory.migratedFrom === options.self;

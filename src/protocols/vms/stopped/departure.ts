@@ -124,16 +124,16 @@ function oldHostsError(vm: string, { log }: HostKnowledge): DwcpError {
   });
 }
 
-/** Waits until the VM can start again after its migration. The result is false if that takes long. */
-export class AwaitUnregistered extends Procedure<'waiting', boolean> {
+/** Waits until the VM can start again after its migration. It gives up if that takes long. */
+export class AwaitUnregistered extends Procedure<'waiting', void> {
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, SINGLE_WAIT);
   }
 
-  protected advance(phase: 'waiting' | 'new', input: VmInput): VmEffects<boolean> {
-    if (!isStopping(this.vm, this.knowledge)) return this.succeed(true);
+  protected advance(phase: 'waiting' | 'new', input: VmInput): VmEffects<void> {
+    if (!isStopping(this.vm, this.knowledge)) return this.succeed();
     if (phase === 'new')
       return this.enter('waiting', { type: 'watchLog', timeoutMs: UNREGISTER_TIMEOUT_MS });
-    return input.type === 'timeout' ? this.succeed(false) : [];
+    return input.type === 'timeout' ? this.succeed() : [];
   }
 }
