@@ -238,14 +238,16 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     before: VmOwnership | null,
     current: VmOwnership | null,
   ): void {
-    if (current === null) return this.histories.evictUnusedHistories();
+    if (current === null) {
+      if (before !== null) this.wantedVmStates.resumeEnd(before);
+      return this.histories.evictUnusedHistories();
+    }
     if (command.type === 'claim')
       this.wantedVmStates.recordClaim(current.vm, current.epoch, command.operator);
-    const staysStopped =
-      command.type === 'register'
-        ? command.staysStopped
-        : command.type === 'commit' && before !== null && this.#hasStayedStopped(before);
-    if (staysStopped) this.wantedVmStates.recordStop(current);
+    if (command.type === 'register' && command.staysStopped)
+      this.wantedVmStates.suspendEnd(current);
+    if (command.type === 'commit' && before !== null && this.#hasStayedStopped(before))
+      this.wantedVmStates.recordStop(current);
     if (current.epoch !== before?.epoch) return this.histories.onOwnerChanged(current);
     if (command.type === 'prepare' && command.copiesDisks) {
       this.histories.recordDiskCopy(current.vm, command.migrationId);

@@ -27,7 +27,7 @@ export function writeSnapshot(state: ReplicatedState): ByteWriter {
   if (!format.hasIdentity) return writer;
   state.upgrade.write(writer);
   state.histories.write(writer);
-  if (format.hasWantedStates) state.wantedVmStates.write(writer);
+  if (format.hasWantedStates) state.wantedVmStates.write(writer, format);
   if (format.hasLeases) state.leases.write(writer);
   if (format.hasHostLeases) state.hostLeases.write(writer);
   if (format.hasEvents) {
@@ -58,7 +58,7 @@ export function readSnapshot(state: ReplicatedState, bytes: Uint8Array): void {
   state.upgrade.read(reader);
   const { format } = state;
   state.histories.read(reader);
-  state.wantedVmStates.read(format.hasWantedStates ? reader : null);
+  state.wantedVmStates.read(format.hasWantedStates ? reader : null, format);
   state.leases.read(format.hasLeases ? reader : null);
   state.hostLeases.read(format.hasHostLeases ? reader : null);
   state.events.read(format.hasEvents ? reader : null);

@@ -38,9 +38,13 @@ function hasRunSince({ epoch, ending }: RunEnd, ranEpoch: number): boolean {
   return ending === 'fenced' ? ranEpoch >= epoch : ranEpoch > epoch;
 }
 
+type Format = { readonly movesStoppedVms: boolean };
+
 export class WantedVmStates {
   #runEndByVm = new Map<string, RunEnd>();
   #startObstacleByVm = new Map<string, string>();
+  /** How the VMs that count as stopped only for their migration have really ended. */
+  #suspendedEndByVm = new Map<string, RunEnd | null>();
 
   /** The defined VMs that have ended, and have not run since. */
   get runEndByVm(): ReadonlyMap<string, RunEnd> {
@@ -66,9 +70,10 @@ export class WantedVmStates {
       return null;
     }
     if (!isRunEndCurrent(command, history)) return 'otherEpoch';
-    if (!supersedesRunEnd(command, recordedEnd)) return null;
+    const ends = this.#suspendedEndByVm.has(vm) ? this.#suspendedEndByVm : this.#runEndByVm;
+    if (!supersedesRunEnd(command, ends.get(vm) ?? null)) return null;
     const { epoch, ending, bootId } = command;
-    this.#runEndByVm.set(vm, { host, epoch, ending, bootId });
+    ends.set(vm, { host, epoch, ending, bootId });
     this.#startObstacleByVm.delete(vm);
     return null;
   }
@@ -84,6 +89,21 @@ export class WantedVmStates {
     this.#runEndByVm.set(vm, { host, epoch, ending: 'stopped', bootId: null });
   }
 
+  /** For a VM that is registered only to migrate. It counts as stopped until `resumeEnd`. */
+  suspendEnd(entry: VmOwnership): void {
+    const end = this.#runEndByVm.get(entry.vm) ?? null;
+    this.recordStop(entry);
+    this.#suspendedEndByVm.set(entry.vm, end);
+  }
+
+  /** For a VM that leaves the log. If its migration has failed, autostart applies to it as before. */
+  resumeEnd({ vm, epoch }: VmOwnership): void {
+    const end = this.#suspendedEndByVm.get(vm);
+    if (end === undefined) return;
+    this.forget(vm);
+    if (end !== null) this.#runEndByVm.set(vm, { ...end, epoch });
+  }
+
   /** Whoever claims a VM decides whether it starts, but a failover yields to a stop that came first. */
   recordClaim(vm: string, epoch: number, operator: string): void {
     const end = this.#runEndByVm.get(vm);
@@ -94,18 +114,28 @@ export class WantedVmStates {
 
   forget(vm: string): void {
     this.#runEndByVm.delete(vm);
+    this.#suspendedEndByVm.delete(vm);
     this.#startObstacleByVm.delete(vm);
   }
 
-  write(writer: ByteWriter): void {
+  write(writer: ByteWriter, { movesStoppedVms }: Format): void {
     writer.list([...this.#runEndByVm], ([vm, end]) => writeRunEnd(writer.name(vm), end));
     writer.list([...this.#startObstacleByVm], ([vm, obstacle]) => writer.name(vm).text(obstacle));
+    if (!movesStoppedVms) return;
+    writer.list([...this.#suspendedEndByVm], ([vm, end]) => {
+      writer.name(vm).list(end ? [end] : [], (each) => writeRunEnd(writer, each));
+    });
   }
 
   /** `reader` is null for a snapshot of an earlier format. */
-  read(reader: ByteReader | null): void {
+  read(reader: ByteReader | null, { movesStoppedVms }: Format): void {
     this.#runEndByVm = new Map(reader?.list(() => [reader.name(), readRunEnd(reader)]));
     this.#startObstacleByVm = new Map(reader?.list(() => [reader.name(), reader.name()]));
+    this.#suspendedEndByVm = new Map(
+      movesStoppedVms
+        ? reader?.list(() => [reader.name(), reader.list(() => readRunEnd(reader))[0] ?? null])
+        : [],
+    );
   }
 }
 

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -87,3 +89,34 @@ for (const isShared of [false, true]) {
     });
   }
 }
+
+test('a failed migration leaves autostart as it was', () => {
+  const site = new Site(false);
+  const { group } = site;
+  const { ownership, log, view } = group.node('a');
+  const logAs = (command: OwnershipCommand): void => {
+    ownership.propose([command], null, () => {});
+    site.pass(1);
+  };
+  logAs({ type: 'register', vm: 'db', host: 'a' });
+  const run = { vm: 'db', host: 'a', epoch: ownership.get('db')?.epoch ?? 0 };
+  logAs({ type: 'ended', ...run, ending: 'shutDown', bootId: site.bootId });
+  logAs({ type: 'unregister', ...run });
+
+  site.migrate('a', 'b');
+  group.until(() => view.heldStoppedVms.has('db'), 'the source holds the VM');
+  const restored = new OwnershipMachine({ initialVoters: HOSTS });
+  restored.restore(log.machine.encode());
+  restored.apply({ type: 'unregister', ...run, epoch: ownership.get('db')?.epoch ?? 0 });
+  assert.equal(restored.wantedVmStates.runEndByVm.get('db')?.ending, 'shutDown');
+  group.node('a').actor.tell({ type: 'cancel', migrationId: 'm1', done: () => {} });
+  site.awaitRest();
+  site.pass(5);
+  assert.deepEqual([site.result?.ok, site.bootedHosts], [false, []]);
+
+  site.bootId = 'next boot';
+  group.host('a').crash();
+  group.host('a').restart();
+  group.agents.boot(group.host('a'));
+  group.until(() => site.bootedHosts.includes('a'), 'autostart boots the VM', 60);
+});

@@ -25,6 +25,8 @@ export class Site {
   readonly readyHosts: Set<string> = new Set(['a']);
   readonly bootedHosts: string[] = [];
   onRecord: (host: SimHost) => void = () => {};
+  /** For the agents that start from now on. */
+  bootId: string = 'boot';
   settleError: DwcpError | null = null;
   result: Outcome<MigrationReceipt> | null = null;
 
@@ -35,7 +37,7 @@ export class Site {
       onRecord: (host: SimHost) => this.onRecord(host),
       vms: (host: SimHost): typeof NO_VM_PORTS => ({
         ...NO_VM_PORTS,
-        bootId: 'boot',
+        bootId: this.bootId,
         check: () => null,
         open: (_vm, _spec, done) => {
           this.bootedHosts.push(host.name);
@@ -53,7 +55,10 @@ export class Site {
     this.group.until(() => HOSTS.every(isUpgraded), 'the cluster has the latest format');
     const [sharedDisks, localDisks] = isShared ? [[FILE], []] : [[], [FILE]];
     const spec = { kind: 'qemu', args: ARGS, sharedDisks, localDisks } as const;
-    assert.ok(this.run('a', new Define('db', spec, this.group.node('a').vms.knowledge)).ok);
+    assert.ok(
+      this.run('a', new Define('db', spec, this.group.node('a').vms.knowledge, { autostart: true }))
+        .ok,
+    );
   }
 
   run<T>(host: string, core: VmProcedureCore<T>): Outcome<T> {
