@@ -22,6 +22,7 @@ export function simStoppedVmHost({ clock }: SimHost): StoppedVmHost {
     check: (_description, done) => answerLater(clock, done, null),
     receive: (_options, rest, done) => answerLater(clock, done, rest),
     settle: (_name, _vm, _arrived, done) => answerLater(clock, done, undefined),
+    noteDeparture: () => {},
     retire: (_name, _vm, done) => answerLater(clock, done, undefined),
   };
 }

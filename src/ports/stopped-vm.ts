@@ -109,6 +109,8 @@ export interface StoppedVmHost {
     arrived: readonly string[] | null,
     done: Completion<void>,
   ): void;
+  /** Remembers the UEFI variables and TPM state that a VM, running or not, has just left here. */
+  noteDeparture(name: string, definition: Definition): void;
   /** Removes a domain that has left from libvirt. Its files stay. */
   retire(name: string, vm: StoppedVm, done: Completion<void>): void;
 }

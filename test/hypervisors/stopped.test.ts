@@ -32,6 +32,8 @@ function create(name: string, content = 'old'): string {
 }
 
 interface Scene {
+  /** What the file held when the VM last left. */
+  readonly left?: string;
   readonly options?: MigrationRequestOptions;
   readonly logged?: readonly UsedFile[];
   readonly domains?: readonly UsedFile[];
@@ -49,6 +51,10 @@ function admit(given: Pick<VmFile, 'file' | 'use'> & Partial<VmFile>, scene: Sce
   };
   const drivers = { qemuDriver: driver, libvirtDriver: driver };
   const host = realStoppedVmHost({ ...imageHost, ...drivers, clock: systemClock() });
+  if (scene.left !== undefined) {
+    writeFileSync(file.file, scene.left);
+    host.noteDeparture('db', { kind: 'memory' });
+  }
   const image = { drive: 'vda', file: '/top', format: 'qcow2', isShared: true };
   const images = [{ ...image, backingFiles: file.use === 'state' ? [] : [file.file] }];
   const vm = { definition: { kind: 'memory' as const }, files: [file], images };
@@ -70,12 +76,23 @@ function admit(given: Pick<VmFile, 'file' | 'use'> & Partial<VmFile>, scene: Sce
 test("arriving state replaces neither another VM's state nor a disk", async () => {
   const tpm = { file: create('tpm/tpm2-00.permall'), use: 'state' } as const;
   const others = [{ vm: 'web', file: dirname(tpm.file) }];
-  await admit(tpm, { logged: [{ vm: 'web', file: '/elsewhere' }] });
+  await admit(tpm, { left: 'old', logged: [{ vm: 'web', file: '/elsewhere' }] });
   await assert.rejects(admit(tpm, { logged: others }), /"web" uses that path too/);
   await assert.rejects(admit(tpm, { domains: others }), /"web" uses that path too/);
   await assert.rejects(admit({ ...tpm, sizeBytes: 2 ** 30 }), /it has more than/);
   truncateSync(tpm.file, 2 ** 30);
   await assert.rejects(admit(tpm), /a disk is there/);
+});
+
+test('arriving state replaces only what its VM has left, unless the operator gives the file up', async () => {
+  const nvram = { file: create('db_VARS.fd', 'notes'), use: 'state' } as const;
+  const refusal = /the file exists and is not what this VM left there/;
+  await assert.rejects(admit(nvram), refusal);
+  await admit(nvram, { options: { diskChoices: { it: nvram.file }, overwriteDisks: true } });
+  await admit(nvram, { left: 'variables' });
+  await assert.rejects(admit({ ...nvram, file: create('copy.fd', 'variables') }), refusal);
+  writeFileSync(nvram.file, 'other variables');
+  await assert.rejects(admit(nvram), refusal);
 });
 
 test('a backing file that is left out must be at the destination, equal and not out of date', async () => {

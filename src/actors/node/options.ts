@@ -54,6 +54,8 @@ export interface StoppedVmAccess {
   inspect(vm: string): Steps<Guest>;
   /** As `inspect`, and has the node manage the guest. From then on no host can start the VM. */
   register(vm: string): Steps<Guest>;
+  /** Call it when any VM has migrated away, so that it can return while stopped. */
+  noteDeparture(vm: string): void;
   /** Waits a few seconds at most until the VM can start again. */
   awaitUnregistered(vm: string, done: Completion<void>): void;
 }

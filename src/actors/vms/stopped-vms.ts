@@ -36,6 +36,10 @@ export function stoppedVmAccess(
       yield* call<string>((done) => parts().adoption.adopt({ name: vm, plan, open }, done));
       return guest;
     },
+    noteDeparture: (vm) => {
+      const spec = parts().vms.knowledge.specOf(vm);
+      if (spec !== null) driver.noteDeparture(vm, spec);
+    },
     awaitUnregistered: (vm, done) => {
       const { vms } = parts();
       vms.run(new AwaitUnregistered(vm, vms.knowledge), done);

@@ -37,6 +37,10 @@ export class StoppedHypervisor implements Hypervisor {
     );
   }
 
+  noteDeparture(name: string, definition: StoppedVm['definition']): void {
+    this.#dependencies.host.noteDeparture(name, definition);
+  }
+
   adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     answerLater(this.#dependencies.clock, done, this.#guestOf(reference as StoppedReference));
   }

@@ -317,6 +317,8 @@ export class SessionTable {
       if (result.type === 'stayed') this.#guests.onMigrationFailed(session.guestName, context);
       else if (managed.difference !== 'kept') this.#guests.forget(session.guestName);
     }
+    if (result.type === 'moved')
+      context.effect(() => this.#options.stoppedVms?.noteDeparture(session.guestName));
     const mismatchError = receipt && mismatchErrorOf(receipt);
     if (mismatchError) context.effect(() => reportFault(this.#options, mismatchError));
     const { done } = session;

@@ -41,7 +41,7 @@ import {
 import { awaitDecision } from '../../vmm/disks/real-images.ts';
 import { readInventory } from './inventory.ts';
 import { sendFiles } from './send.ts';
-import { checkStateReplaceable, installStateFile } from './state-files.ts';
+import { checkStateReplaceable, installStateFile, noteLeftState } from './state-files.ts';
 
 type Description = GuestDescription<StoppedLaunch>;
 
@@ -66,6 +66,7 @@ export function realStoppedVmHost(options: RealStoppedVmOptions): StoppedVmHost 
       completeFromPromise(() => host.receive(incoming, rest), done),
     settle: (name, vm, arrived, done) =>
       completeFromPromise(() => host.settle(name, vm, arrived), done),
+    noteDeparture: (name, definition) => host.noteDeparture(name, definition),
     retire: (name, vm, done) => completeFromPromise(() => host.retire(name, vm), done),
   };
 }
@@ -73,6 +74,7 @@ export function realStoppedVmHost(options: RealStoppedVmOptions): StoppedVmHost 
 class RealStoppedVms {
   readonly #options: RealStoppedVmOptions;
   readonly #store: DiskHost;
+  #lastNote: Promise<void> = Promise.resolve();
 
   constructor(options: RealStoppedVmOptions) {
     this.#options = options;
@@ -93,9 +95,7 @@ class RealStoppedVms {
     const { name, launch } = description;
     const { definition, files } = launch.vm;
     const driver = this.#driverOf(definition);
-    const statePaths = (await driver.filesOf(definition, []))
-      .filter(({ use }) => use === 'state')
-      .flatMap(({ file }) => stateFilePathsOf(file));
+    const statePaths = (await this.#statePathsOf(definition)).flatMap(stateFilePathsOf);
     const state = stateFilesOf(launch.vm).map(({ file }) => file);
     const isOwn = ({ file, target, format }: CopiedDisk): boolean =>
       format === 'raw' && (target ?? file) === file && files.some((each) => each.file === file);
@@ -106,12 +106,36 @@ class RealStoppedVms {
     await driver.admit(name, definition, images);
     const isCopied = ({ file }: VmFile): boolean =>
       launch.disks.copied.some((each) => each.file === file);
-    for (const each of stateFilesOf(launch.vm).filter(isCopied))
-      await checkStateReplaceable(each, () => this.#filesOfOtherVms(description));
+    for (const each of launch.disks.copied.filter(({ file }) => state.includes(file))) {
+      await this.#lastNote;
+      await checkStateReplaceable(each, this.#notePathOf(name), () =>
+        this.#filesOfOtherVms(description),
+      );
+    }
     await this.#checkLeftOut(
       launch.vm,
       files.filter((each) => !isCopied(each)),
     );
+  }
+
+  /** Without the note, the VM's return is only refused. */
+  noteDeparture(name: string, definition: StoppedVm['definition']): void {
+    const note = async (): Promise<void> => {
+      const paths = await this.#statePathsOf(definition);
+      if (paths.length === 0) return;
+      this.#store.records.createDirectory(name);
+      await noteLeftState(this.#notePathOf(name), paths);
+    };
+    this.#lastNote = this.#lastNote.then(note).catch(() => {});
+  }
+
+  #notePathOf(name: string): string {
+    return join(this.#store.records.directoryOf(name), 'left-state');
+  }
+
+  async #statePathsOf(definition: StoppedVm['definition']): Promise<readonly string[]> {
+    const files = await this.#driverOf(definition).filesOf(definition, []);
+    return files.filter(({ use }) => use === 'state').map(({ file }) => file);
   }
 
   async #filesOfOtherVms({ name, launch, logged }: Description): Promise<readonly UsedFile[]> {

@@ -1,12 +1,15 @@
 /**
- * UEFI variables and TPM state. A destination often has old ones without a record, because a live
- * migration leaves them behind. So they arrive in the data directory, and replace those after the commit.
+ * UEFI variables and TPM state. They arrive in the data directory, and take their place after the
+ * commit. Every migration leaves the old ones behind, so its source notes their hashes.
  */
 
+import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
-import type { NamedVmFile, UsedFile, VmFile } from '../../../ports/stopped-vm.ts';
+import type { NamedVmFile, UsedFile } from '../../../ports/stopped-vm.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { cannotCopyError } from '../../../protocols/vmm/disks/selection.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shell } from '../../../util/shell.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { findMissingState, stateFilePathsOf } from '../../libvirt/real/firmware-state.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
@@ -35,17 +38,39 @@ export async function findStateFiles(
   return files;
 }
 
+/** Notes in `notePath` what the state at these paths holds now. */
+export async function noteLeftState(notePath: string, paths: readonly string[]): Promise<void> {
+  const hashes: string[] = [];
+  for (const file of paths.flatMap(stateFilePathsOf)) {
+    const status = await storage.statIfPresent(file);
+    if (status?.isFile() && status.size <= STATE_BYTES_MAX) hashes.push(await hashOf(file));
+  }
+  await storage.remove(notePath);
+  await storage.createFile(notePath, Buffer.from(hashes.join('\n')), 0o600);
+}
+
+async function hashOf(file: string): Promise<string> {
+  return createHash('sha256')
+    .update(`${file}\0`)
+    .update(await storage.readFile(file))
+    .digest('hex');
+}
+
 /**
- * Rejects unless `state` may replace what this host has at its path. Two VMs of different hosts may
+ * Rejects unless the state may replace what this host has at its path. Two VMs of different hosts may
  * name the same path, as after `virsh domrename`.
  */
 export async function checkStateReplaceable(
-  { name, file, sizeBytes }: VmFile,
+  { name, file, sizeBytes, mayOverwrite }: CopiedDisk,
+  notePath: string,
   listOtherVmsFiles: () => Promise<readonly UsedFile[]>,
 ): Promise<void> {
-  const refusal = (why: string): DwcpError =>
+  const refusal = (
+    why: string,
+    hint = 'Give the UEFI variables and the TPM of each VM a path of their own.',
+  ): DwcpError =>
     new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be written to ${file}: ${why}`, {
-      hint: 'Give the UEFI variables and the TPM of each VM a path of their own.',
+      hint,
     });
   if (sizeBytes > STATE_BYTES_MAX)
     throw refusal(`it has more than ${formatBytes(STATE_BYTES_MAX)}`);
@@ -56,6 +81,13 @@ export async function checkStateReplaceable(
   const others = await listOtherVmsFiles();
   const user = others.find((each) => stateFilePathsOf(each.file).includes(file));
   if (user !== undefined) throw refusal(`"${user.vm}" uses that path too`);
+  if (mayOverwrite || found.fileBytes === 0) return;
+  const note = await storage.readFile(notePath).catch(nullIfAbsentOrDenied);
+  if (note?.includes(await hashOf(file))) return;
+  throw refusal(
+    'the file exists and is not what this VM left there',
+    `Make that path free on the destination. If both hosts see the same file, pass ${shell`--disk ${name}=shared`}.`,
+  );
 }
 
 /** Durably gives `file` the content of `copy`. What it had before is kept beside it. */
