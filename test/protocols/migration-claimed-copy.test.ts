@@ -36,6 +36,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceStateMachine
     ...NAME,
     memoryBytes: 4096,
     pageBytes: 4096,
+    guestKind: 'qemu',
     maxDowntimeMs: 1,
     launch: EMPTY_LAUNCH,
     digestKey: '5a'.repeat(16),

@@ -78,12 +78,12 @@ describe('disks that are copied with a migration', () => {
 describe("a stopped VM's files", () => {
   const options = { verify: 'strict', pageCount: 1, guestKind: 'stopped', disks } as const;
 
-  it('are all compared before the commit', () => {
+  it('are all compared before the commit, and kept until the log shows them in place', () => {
     const world = new MigrationWorld(options);
     while (!world.wasFrozenMessageSent) assert.ok(world.advance(0));
     assert.equal(world.source.comparedPages, 9101);
-    assertMigrated(settle(world));
-    assert.equal(world.verification?.complete, true);
+    settle(world);
+    assert.deepEqual([world.log.settled?.owner, world.source.phase], ['b', 'committed']);
   });
 
   it('stay at the source when one block differs', () => {
