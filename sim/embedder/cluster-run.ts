@@ -132,6 +132,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     world.schedule(timing.setUpUs, 'phase', 'agents', null, () => this.#endSetUp());
     const dependencies = {
       machines: this.machines,
+      coverage: this.coverage,
       loop: () => this.loop,
       nodes: (): readonly DwcpNode[] =>
         world.hosts.map((host) => this.node(host)).filter((node) => node !== null),
@@ -143,9 +144,8 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       ...dependencies,
       agents,
       observer,
-      coverage: this.coverage,
       requests: this.#requests,
-      settled: settled && (() => settled(dependencies.nodes(), observer.fakes)),
+      settled: settled && (() => settled(observer.giveNodes(), observer.fakes)),
       haveAgentsReturned: () => this.#busy.size === 0,
     });
     options.onRun?.(this);
@@ -189,7 +189,6 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
   #startNode(host: SimHost, spawned: SpawnedNode, bulk: BulkTransport): void {
     const assembly = this.#assemblies.get(host) as NodeAssembly;
     const stopping = new AbortController();
-    const { incarnation } = host;
     const node = assembly.start(spawned, {
       bulk,
       identity: NO_CERTIFICATES,
@@ -197,12 +196,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       onException: (error) => {
         if (this.#options.tolerateExceptions !== true) this.loop.fail('exception', error);
       },
-      callWatcher: {
-        onBegin: this.#observer.watchCalls(host),
-        failed: (error) => {
-          if (host.incarnation === incarnation) this.coverage.countError(error);
-        },
-      },
+      callWatcher: this.#observer.watchCalls(host),
       onStopping: () => {
         this.settling.stopped(host);
         stopping.abort();

@@ -7,15 +7,19 @@ import type { PendingCallObserver } from '../../src/util/pending-calls.ts';
 import type { SimEventLoop } from '../event-loop/event-loop.ts';
 import { after } from '../event-loop/timers.ts';
 import type { SimHost, World } from '../world/world.ts';
+import type { Coverage } from './coverage.ts';
 import type { Machines } from './machines.ts';
 import { type ClusterScenario, hostName, type SimulatedCluster } from './options.ts';
 import { isAbort, rejectLazyResult } from './outcomes.ts';
 
 const ASYNC_INVARIANT_EVERY_MS = 100;
+const OUTLIVED_HOST =
+  "code that uses an agent's node outlived a crash of its host, because the test called it directly: reach it through a socket or an actor";
 
 interface ObserverDependencies {
   readonly world: World;
   readonly machines: Machines;
+  readonly coverage: Coverage;
   readonly loop: () => SimEventLoop;
   readonly nodes: () => readonly DwcpNode[];
 }
@@ -32,19 +36,21 @@ export class Observer<Fakes> {
   readonly #dependencies: ObserverDependencies;
   readonly #faultsEnded = new AbortController();
   readonly #cluster: SimulatedCluster;
+  /** By host, whether the test was given its latest node. If not, it has that node from the agent. */
+  readonly #handOuts = new Map<string, { isGiven: boolean }>();
   #isInvariantDue = false;
 
   constructor(scenario: ClusterScenario<Fakes>, dependencies: ObserverDependencies) {
     this.#scenario = scenario;
     this.#dependencies = dependencies;
-    const { world, machines, nodes } = dependencies;
+    const { world, machines } = dependencies;
     const named = (name: string): SimHost =>
       world.hostNamed(validateInput(hostName(world.hosts.length), 'the host', name));
     // The caller may be a fake on the very host that is hit, so the hit is an event of its own.
     const soon = (what: string, { name }: SimHost, run: () => void): void =>
       void world.schedule(world.nowUs, what, name, null, run);
     this.#cluster = {
-      nodes,
+      nodes: () => this.giveNodes(),
       signal: this.#faultsEnded.signal,
       kill: (name) => {
         const host = named(name);
@@ -93,13 +99,27 @@ export class Observer<Fakes> {
     this.#faultsEnded.abort();
   }
 
+  /** The running nodes, for code of the test that may wait for their answers. */
+  giveNodes(): readonly DwcpNode[] {
+    const nodes = this.#dependencies.nodes();
+    for (const { id } of nodes) {
+      const handOut = this.#handOuts.get(id);
+      if (handOut) handOut.isGiven = true;
+    }
+    return nodes;
+  }
+
   /**
    * A crash ends the callers on its own host. The observer lives on, so its calls on that host's node
-   * must fail, as those of a real operator would.
+   * must fail, as those of a real operator would. So does a handler of the agent that the test has
+   * called directly, because nothing but its use of the agent's node tells it from the test.
    */
-  watchCalls(host: SimHost): PendingCallObserver['onBegin'] {
+  watchCalls(host: SimHost): PendingCallObserver {
+    const { coverage, loop } = this.#dependencies;
     const { incarnation } = host;
     const open: ((error: DwcpError) => void)[] = [];
+    const handOut = { isGiven: false };
+    this.#handOuts.set(host.name, handOut);
     const isDown = (): DwcpError =>
       new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the agent of ${host.name} has crashed`, {
         hint: 'Take a running node from cluster.nodes(), and try again.',
@@ -107,10 +127,16 @@ export class Observer<Fakes> {
     host.whenCrashed(() => {
       for (const fail of open.splice(0)) fail(isDown());
     });
-    return (fail) => {
-      if (!this.#dependencies.loop().isObserving()) return;
-      if (host.incarnation === incarnation) open.push(fail);
-      else fail(isDown());
+    return {
+      onBegin: (fail) => {
+        if (!loop().isObserving()) return;
+        if (host.incarnation === incarnation) open.push(fail);
+        else fail(isDown());
+      },
+      failed: (error) => {
+        if (host.incarnation === incarnation) coverage.countError(error);
+        else if (!handOut.isGiven) coverage.warn(OUTLIVED_HOST);
+      },
     };
   }
 
@@ -151,6 +177,7 @@ export class Observer<Fakes> {
   async #awaitInvariant(answer: unknown): Promise<void> {
     const loop = this.#dependencies.loop();
     this.#isInvariantDue = false;
+    this.giveNodes();
     this.invariantOpenSinceUs = this.#dependencies.world.nowUs;
     try {
       this.#judge(await answer);

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ClusterOptions, calmPlan, simulateCluster } from '../../../sim/index.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
 import { boom, planOf } from './agents.ts';
 
 const timing = { setUpUs: 1_000_000, chaosUs: 1_000_000, progressUs: 3_000_000 };
@@ -101,6 +102,31 @@ test('the operator callback can kill a host together with its VM, and restart ho
     [['y'], []],
     [[], ['y'], []],
   ]);
+});
+
+test("a run warns of an agent's handler that the test calls, if that outlives its host", async () => {
+  const put = (node: DwcpNode) => node.documents('any', { parse: Number }).put('a', 1);
+  const warningsOf = async (caller: 'handler' | 'test', putAtMs: number, killAtMs: number) => {
+    const { violation, warnings } = await run<{ handle?: () => Promise<unknown> }>({
+      setUp: () => ({}),
+      agent: (node, { fakes }) => {
+        fakes.handle = () => put(node);
+      },
+      operator: async (cluster, fakes) => {
+        await sleep(100);
+        const node = caller === 'test' ? cluster.nodes()[0] : undefined;
+        const call = sleep(putAtMs).then(() => (node ? put(node) : fakes.handle?.()));
+        await Promise.allSettled([call, sleep(killAtMs).then(() => cluster.kill('host-0'))]);
+        await cluster.restart('host-0');
+      },
+    });
+    assert.equal(violation, null);
+    return warnings.join();
+  };
+  assert.match(await warningsOf('handler', 200, 100), /outlived a crash/);
+  assert.match(await warningsOf('handler', 100, 100), /outlived a crash/);
+  assert.equal(await warningsOf('handler', 100, 200), '');
+  assert.equal(await warningsOf('test', 200, 100), '');
 });
 
 const FAILING: readonly [string, Partial<ClusterOptions<unknown>>, string, RegExp][] = [
