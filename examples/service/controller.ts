@@ -48,8 +48,7 @@ export class Controller {
   async #turnOn(record: StoredDocument<Vm>, isDefined: boolean, owner?: string): Promise<unknown> {
     const { name, value: vm } = record;
     if (!isDefined) await this.#node.vms.define(name, this.#specOf(vm.memoryMib), this.#guard);
-    if (owner === undefined || this.#wasStartInterrupted(name))
-      return this.#node.vms.start(name, this.#guard);
+    if (owner === undefined) return this.#node.vms.start(name, this.#guard);
     if (owner !== vm.host) return this.#update(record, { ...vm, host: owner });
     const to = this.#emptierHostFor(name);
     return to && this.#node.migrate(name, { to, ...this.#guard }).done;
@@ -67,12 +66,6 @@ export class Controller {
   #update({ name, revision }: StoredDocument<Vm>, vm: Vm | null): Promise<unknown> {
     const write = vms(this.#node).write(name, vm, { ifRevision: revision });
     return this.#node.commit([write], this.#guard);
-  }
-
-  /** A crash during a start leaves a VM with an owner, and without a process. */
-  #wasStartInterrupted(name: string): boolean {
-    const problems = this.#node.groupMembers().flatMap(({ record }) => record?.vmProblems ?? []);
-    return problems.some(({ vm, cause }) => vm === name && cause === 'startInterrupted');
   }
 
   /** Only the first VM of the fullest host gets an answer, so that one migrates at a time. */

@@ -13,7 +13,6 @@ export const VM_PROBLEM_CAUSES = [
   'watchdog',
   'internalError',
   'noRecord',
-  'startInterrupted',
   'unprotected',
   'other',
 ] as const;

@@ -4,7 +4,6 @@ import type { EventNote } from '../../ports/events.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
-import type { ReportedVmProblem } from '../../ports/vm-problems.ts';
 import { type StartVerdict, startVerdict } from '../../protocols/ownership/custody.ts';
 import {
   Adopt,
@@ -55,6 +54,13 @@ export interface AdoptionCandidate extends AdoptedVm {
   readonly onStillPreparing?: () => void;
   /** Default: whoever has asked this host for the start or the adoption. */
   readonly cause?: KnownCause | undefined;
+}
+
+/** A VM that this host owns, but neither runs nor is known to have ended or released. */
+export interface StrandedVm {
+  readonly vm: string;
+  /** If not, it was registered for a start that never got as far as a process. */
+  readonly mayRun: boolean;
 }
 
 interface AdoptionInProgress {
@@ -179,17 +185,16 @@ export class VmAdopter {
     );
   }
 
-  /** The VMs that this host owns, but neither runs nor is known to have ended or released. */
-  strandedVms(): readonly ReportedVmProblem[] {
+  strandedVms(): readonly StrandedVm[] {
     const { ownership, offRecords, checks } = this.#dependencies;
-    return offRecords.listOwnedVms().flatMap((vm): ReportedVmProblem | [] => {
+    return offRecords.listOwnedVms().flatMap((vm): StrandedVm | [] => {
       const entry = ownership.get(vm);
       const isBusy = this.#vmsBeingAdopted.has(vm) || checks().knowledge.hasProcess(vm);
       if (entry === null || isBusy || this.isMigrating(vm)) return [];
       if (offRecords.get(vm)?.isEnded || offRecords.releasedProcessOf(vm) !== null) return [];
-      if (this.#startVerdictOf(entry) === 'mayRun') return { vm, cause: 'noRecord' };
+      if (this.#startVerdictOf(entry) === 'mayRun') return { vm, mayRun: true };
       const isInterrupted = entry.by.type === 'registered' && entry.migration === null;
-      return isInterrupted ? { vm, cause: 'startInterrupted' } : [];
+      return isInterrupted ? { vm, mayRun: false } : [];
     });
   }
 

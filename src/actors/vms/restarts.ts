@@ -89,28 +89,27 @@ class RestartActor {
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
       this.#reportPendingRunEnds(context);
-      this.#reportStrandedVms(context);
+      this.#resolveStrandedVms(context);
     }
     for (const effect of this.#restartLoop.step({ ...message, nowUs: context.nowUs() }))
       this.#perform(effect, context);
   }
 
-  #reportStrandedVms(context: Context): void {
+  #resolveStrandedVms(context: Context): void {
     const { adoption, view, knowledge } = this.#dependencies;
     const nowUs = context.nowUs();
     const stranded = adoption.strandedVms();
-    // The last agent registered it for a migration, and died before it had recorded that.
-    for (const { vm, cause } of stranded) {
-      if (cause === 'startInterrupted' && isStopping(vm, knowledge))
-        context.effect(() => adoption.giveUpOwnership(vm, false, () => {}));
-    }
     const sinceUsOf = (vm: string): number => this.#strandedSinceUsByVm.get(vm) ?? nowUs;
     this.#strandedSinceUsByVm = new Map(stranded.map(({ vm }) => [vm, sinceUsOf(vm)]));
-    const lasting = stranded.filter(({ vm }) => nowUs - sinceUsOf(vm) >= STRANDED_GRACE_US);
-    for (const cause of ['noRecord', 'startInterrupted'] as const) {
-      const vms = lasting.filter((each) => each.cause === cause).map(({ vm }) => vm);
-      view.problems.setAll(cause, new Set(vms));
+    const unknownVms = new Set<string>();
+    for (const { vm, mayRun } of stranded) {
+      const hasLasted = nowUs - sinceUsOf(vm) >= STRANDED_GRACE_US;
+      if (mayRun && hasLasted) unknownVms.add(vm);
+      // An interrupted start ends like a failed one. With an owner, the VM would seem to run.
+      if (!mayRun && (hasLasted || isStopping(vm, knowledge)))
+        context.effect(() => adoption.giveUpOwnership(vm, false, () => {}));
     }
+    view.problems.setAll('noRecord', unknownVms);
   }
 
   #reportPendingRunEnds(context: Context): void {

@@ -53,11 +53,6 @@ export function vmProblemError(vm: string, host: string, cause: VmProblemCause):
         `the state of "${vm}" is unknown: ${host} owns it, but has no record of its process`,
         `If it still runs, adopt it. Once it runs nowhere: ${shell`dwcp vm stop ${vm} --already-off`}`,
       );
-    case 'startInterrupted':
-      return problem(
-        `"${vm}" is off, because its start on ${host} was interrupted`,
-        `Run "${command('start')}", or "${command('stop')}" to leave it off`,
-      );
     case 'leaseExpired':
       return problem(
         `"${vm}" may not run on ${host}, because that host cannot renew its lease`,

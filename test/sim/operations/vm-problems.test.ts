@@ -91,16 +91,18 @@ for (const [kind, features] of Object.entries(KINDS)) {
     }));
 }
 
-it('an interrupted start is a problem, and a stop keeps that VM from failing over', () =>
-  play(['sharedDisk', 'fencing'], function* ({ op, owner, run, causesAfter }) {
+it('an interrupted start leaves a VM without an owner, which starts again', () =>
+  play(['sharedDisk', 'fencing'], function* ({ op, owner, other, run, causesAfter }) {
     const { journal, world } = op.site;
     assert.equal(yield* run({ type: 'stop', vm, force: true }), '');
     const losePower = (): void => op.site.machine(owner).powerOff(SECOND_US, false);
-    journal.on('copyStarted', () =>
-      world.schedule(world.nowUs + 1, 'fault', owner.name, null, losePower),
-    );
+    let isArmed = true;
+    journal.on('copyStarted', () => {
+      if (isArmed) world.schedule(world.nowUs + 1, 'fault', owner.name, null, losePower);
+      isArmed = false;
+    });
     yield* run({ type: 'start', vm, host: owner.name });
-    assert.equal(yield* causesAfter(10), 'startInterrupted');
-    assert.equal(yield* run({ type: 'stop', vm, force: false }), '');
-    assert.deepEqual([yield* causesAfter(3), op.ownerOf(owner, vm)], ['', null]);
+    assert.equal(op.ownerOf(other, vm), owner);
+    assert.deepEqual([yield* causesAfter(10), op.ownerOf(other, vm)], ['', null]);
+    assert.equal(yield* run({ type: 'start', vm, host: other.name }), '');
   }));
