@@ -36,7 +36,12 @@ import { RemovedVoterRetirement } from './retirement.ts';
 import { loadSnapshot, readOrVerifySnapshot, saveSnapshot } from './snapshot-io.ts';
 import { haltedError, ReplicaStatusReporter } from './status.ts';
 import { LeadershipTransfer } from './transfer.ts';
-import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts';
+import {
+  encodeProposals,
+  encodeRaftMessage,
+  encodeRejections,
+  type RejectedProposal,
+} from './wire.ts';
 import { decodeRaft } from './wire-decode.ts';
 
 type ReplicaContext = ActorContext<ReplicaMessage>;
@@ -99,6 +104,8 @@ class Replica {
   #isStepping = false;
   #isFlushQueued = false;
   #isTickScheduled = false;
+  /** A proposal was rejected, and nothing has happened since that could change the answer. */
+  #isBackingOff = false;
   /** The actor context. It is set only while the actor starts or handles a message. */
   #context: ReplicaContext | null = null;
 
@@ -305,13 +312,14 @@ class Replica {
         return this.#refuse(peer, `the peer reported ${implausibleReason}`);
       return this.#step({ type: 'message', message: payload.message });
     }
-    if (payload.type === 'rejections') {
-      for (const { requestId, code } of payload.rejections) {
-        this.#proposals.onRejected(requestId, code);
-      }
-      return;
-    }
+    if (payload.type === 'rejections') return this.#onProposalsRejected(payload.rejections);
     this.#proposeAll(id, payload.proposals, context);
+  }
+
+  /** They wait for a new leader, an applied entry or the next tick. At once, they would circle. */
+  #onProposalsRejected(rejected: readonly RejectedProposal[]): void {
+    for (const { requestId, code } of rejected) this.#proposals.onRejected(requestId, code);
+    this.#isBackingOff = this.#proposals.isReady;
   }
 
   /**
@@ -447,6 +455,7 @@ class Replica {
 
   #onRoleChanged({ role, term, leader, reason }: Extract<Effect, { type: 'roleChanged' }>): void {
     this.#leader = leader;
+    this.#isBackingOff = false;
     this.#proposals.markAllForResend();
     for (const input of leader === null ? [] : this.#reads.retryRejected()) this.#step(input);
     const { group, report } = this.#options;
@@ -484,6 +493,7 @@ class Replica {
   }
 
   #onApplied(index: number): void {
+    this.#isBackingOff = false;
     if (this.#phase === 'running') this.#step({ type: 'applied', index });
     this.#options.onApplied?.(index);
     if (this.#phase === 'running' && this.#voterRetirement.applied()) this.#reportStatus();
@@ -522,7 +532,9 @@ class Replica {
 
   /** After each message, schedules a flush if output is ready, and a tick if requests wait. */
   #scheduleFlushAndTick(context: ReplicaContext): void {
-    const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
+    const isReady =
+      this.#batch.count > 0 ||
+      (this.#leader !== null && !this.#isBackingOff && this.#proposals.isReady);
     if (
       (isReady || this.#outbox.holds || this.#nonVoterFeed.hasNewEntries) &&
       !this.#isFlushQueued
@@ -538,7 +550,7 @@ class Replica {
 
   #flush(context: ReplicaContext): void {
     this.#isFlushQueued = false;
-    if (this.#leader !== null)
+    if (this.#leader !== null && !this.#isBackingOff)
       this.#sendOwnProposals(this.#leader, this.#proposals.take(context.nowUs()));
     if (this.#batch.count > 0) this.#proposeBatch();
     this.#outbox.release();
@@ -548,9 +560,8 @@ class Replica {
   #proposeBatch(): void {
     this.#step({ type: 'propose', commands: this.#batch.commands });
     for (const [origin, rejected] of this.#batch.end()) {
-      if (origin === this.#id) {
-        for (const { requestId, code } of rejected) this.#proposals.onRejected(requestId, code);
-      } else if (origin !== NON_MEMBER_ID) {
+      if (origin === this.#id) this.#onProposalsRejected(rejected);
+      else if (origin !== NON_MEMBER_ID) {
         this.#sendTo(origin, encodeRejections(this.#options.group, this.#leader, rejected));
       }
     }
@@ -578,6 +589,7 @@ class Replica {
 
   #tick(context: ReplicaContext): void {
     this.#isTickScheduled = false;
+    this.#isBackingOff = false;
     const nowUs = context.nowUs();
     const error = (): DwcpError => noQuorumError(this.#status(context));
     this.#proposals.expire(nowUs, error);
