@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { DwcpNode } from 'dwcp';
-import type { ClusterScenario } from 'dwcp/sim';
+import { DwcpError, type DwcpNode } from 'dwcp';
+import type { ClusterScenario, SimulatedCluster } from 'dwcp/sim';
 import { retry } from 'rxjs';
 import { anyOf, Client } from './client.js';
 import { readJournal } from './meter.js';
@@ -29,6 +29,8 @@ export class Observed {
   readonly fed: Map<string, Vm> = new Map();
   /** The VMs that a feed has reported as gone. */
   readonly deleted: Set<string> = new Set();
+  /** The VMs that a user has ever asked to start again. */
+  readonly restarted: Set<string> = new Set();
   /** By host, its journal at the end of the faults. */
   readonly due: Map<string, Usage> = new Map();
   areFaultsOver = false;
@@ -44,8 +46,14 @@ function ofTenant(tenant: string, names: Iterable<string>): string[] {
   return [...new Set(names)].filter((name) => tenantOf(name) === tenant);
 }
 
-/** Creates, stops, starts and deletes VMs, and slows down so that long faults stay cheap. */
-async function use(user: string, { kept }: Observed, signal: AbortSignal): Promise<void> {
+/** Everybody slows down, so that long faults stay cheap. */
+function think(step: number): Promise<void> {
+  return sleep(Math.random() * Math.min(200 * (step + 1), 5000));
+}
+
+/** Creates, stops, starts and deletes VMs. */
+async function use(user: string, observed: Observed, signal: AbortSignal): Promise<void> {
+  const { kept, restarted } = observed;
   for (let step = 0; !signal.aborted; step += 1) {
     const action = kept.size === 0 ? 'create' : anyOf(ACTIONS);
     if (action === 'create') {
@@ -57,11 +65,25 @@ async function use(user: string, { kept }: Observed, signal: AbortSignal): Promi
       const vm = anyOf([...kept]);
       const path = `/${tenantOf(vm)}/vms/${vm}`;
       if (action === 'delete') kept.delete(vm);
+      if (action === 'start') restarted.add(vm);
       await (action === 'delete'
         ? client.call('DELETE', path)
         : client.call('POST', `${path}/${action}`));
     }
-    await sleep(Math.random() * Math.min(200 * (step + 1), 5000));
+    await think(step);
+  }
+}
+
+/** An administrator's migrations. The controller's own are too rare for a fault to hit one. */
+async function administer(cluster: SimulatedCluster): Promise<void> {
+  for (let step = 0; !cluster.signal.aborted; step += 1) {
+    const places = cluster.nodes().flatMap((node) => running(node).map((vm) => ({ node, vm })));
+    if (places.length > 0) {
+      const { node, vm } = anyOf(places);
+      const to = anyOf(HOSTS.filter((host) => host !== node.id));
+      node.migrate(vm, { to }).done.catch((error) => assert(error instanceof DwcpError, error));
+    }
+    await think(step);
   }
 }
 
@@ -123,21 +145,26 @@ export const scenario: ClusterScenario<Observed> = {
   setUp: () => new Observed(),
   agent: (node, { fakes, signal }) =>
     Promise.all([serve(node, SETTINGS, signal), auditMeter(node, fakes, signal)]),
-  async operator({ signal }, observed) {
+  async operator(cluster, observed) {
     for (const tenant of TENANTS) {
       await client.call('PUT', `/${tenant}`, { quota: QUOTA });
       void follow(tenant, observed);
     }
-    await Promise.all(['ann', 'bob', 'cy'].map((user) => use(user, observed, signal)));
+    const users = ['ann', 'bob', 'cy'].map((user) => use(user, observed, cluster.signal));
+    await Promise.all([...users, administer(cluster)]);
     observed.areFaultsOver = true;
   },
-  invariant(nodes, { ran, deleted }) {
+  invariant(nodes, { ran, fed, deleted, restarted }) {
     const all = nodes.flatMap((node) => {
       const names = running(node);
       for (const name of names) ran.get(node.id)?.add(name);
       return names;
     });
-    for (const name of all) assert(!deleted.has(name), `${name} is deleted, and runs`);
+    for (const name of all) {
+      assert(!deleted.has(name), `${name} is deleted, and runs`);
+      const isStopped = fed.get(name)?.state === 'stopped' && !restarted.has(name);
+      assert(!isStopped, `${name} is stopped, and runs`);
+    }
     for (const tenant of TENANTS)
       assert(ofTenant(tenant, all).length <= QUOTA, `${tenant} runs more VMs than its quota`);
   },

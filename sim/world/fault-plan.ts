@@ -57,8 +57,9 @@ export type Fault = FaultSpan &
     | { readonly kind: 'host-loss'; readonly host: number }
     | { readonly kind: 'pause'; readonly host: number }
     /**
-     * Pauses the next host that writes to a collection of documents, before the write leaves it. The
-     * collection is drawn from those written so far. Outside `simulateCluster` it does nothing.
+     * Pauses the next host that writes to a collection of documents or makes a call about a VM, before
+     * that leaves it. The collection or call is drawn from those used so far. Soon after another host
+     * has done the same, the pause ends and the fault draws again. It needs `simulateCluster`.
      */
     | { readonly kind: 'pause-at-write' }
     /** A pause of the whole machine: the clock counts on, and messages to the host are lost. */

@@ -43,7 +43,19 @@ export const BUGS: readonly Bug[] = [
     name: 'simulation finds a service that takes a failed stop for a stopped VM',
     file: `${SERVICE}/controller.js`,
     edits: [[/return (this.#node.vms.stop.*);/, 'await $1.catch(() => {});']],
-    symptom: /is deleted, and runs|than its quota|other VMs run/,
+    symptom: /, and runs|than its quota|other VMs run/,
+  },
+  {
+    name: 'simulation finds a service whose controller makes its calls without ifHeld',
+    file: `${SERVICE}/controller.js`,
+    edits: [['{ ifHeld: lease }', '{}']],
+    symptom: /, and runs|than its quota|other VMs run|is still defined/,
+  },
+  {
+    name: 'simulation finds a service that bills the frozen copy of a migrating VM',
+    file: `${SERVICE}/meter.js`,
+    edits: [[/state === .running./, 'true']],
+    symptom: /charged for a VM that did not run/,
   },
   {
     name: 'simulation finds a service that repeats an increment of a bill',

@@ -63,6 +63,44 @@ test('only a fault marked as long outlasts the fault injection phase, and the ti
   assert.deepEqual([ok, errors, faults['long partition']], [true, { ERR_DWCP_TIMEOUT: 1 }, 1]);
 });
 
+test('while all disks stall, a write that a former leader rejects is not resent in a tight loop', async () => {
+  const stall = (host: number): Fault => ({
+    ...STOP,
+    kind: 'disk-stall',
+    host,
+    forUs: 8e6,
+    long: true,
+  });
+  const agent: Agent = async (node, { sleep }) => {
+    await sleep(200);
+    await node
+      .documents('any', { parse: Number })
+      .put(node.id, 1)
+      .catch(() => {});
+  };
+  const plan = planOf(stall(0), stall(1), stall(2));
+  const { violation, events } = await run(STOP, { plan, agent, settled: () => true });
+  assert.equal(violation, null);
+  assert.ok(events < 20_000, `${events} events`);
+});
+
+test('a pause-at-write fault ends its pause once another host has overtaken the write, and pauses again', async () => {
+  const fault: Fault = { kind: 'pause-at-write', atUs: 0, forUs: 40_000_000, long: true };
+  const pausesMs: number[] = [];
+  const agent: Agent = async (node, { sleep }) => {
+    for (; ; await sleep(500)) {
+      const beganMs = Date.now();
+      await node
+        .documents('any', { parse: Number })
+        .put('a', 1)
+        .catch(() => {});
+      if (Date.now() - beganMs > 3_000) pausesMs.push(Date.now() - beganMs);
+    }
+  };
+  assert.equal((await run(fault, { agent, settled: () => true })).violation, null);
+  assert.ok(pausesMs.length > 2 && Math.max(...pausesMs) < 12_000, pausesMs.join());
+});
+
 test('a write delayed by a pause-at-write fault overwrites a newer write, unless it is conditional on the revision', async () => {
   const fault: Fault = { kind: 'pause-at-write', atUs: 300_000, forUs: 5_000_000, long: true };
   const lastWriter = async (isConditional: boolean) => {
