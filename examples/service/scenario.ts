@@ -11,6 +11,8 @@ import { secondsOf, tenantOf, type Usage, usage, type Vm } from './records.js';
 import { type Settings, serve } from './service.js';
 
 const QUOTA = 3;
+/** They take about the five seconds in which faults begin. */
+const MIGRATIONS = 40;
 const TENANTS = ['red', 'blue'];
 const ACTIONS = ['create', 'create', 'stop', 'start', 'delete', 'delete'];
 const HOSTS = ['host-0', 'host-1', 'host-2'];
@@ -46,12 +48,7 @@ function ofTenant(tenant: string, names: Iterable<string>): string[] {
   return [...new Set(names)].filter((name) => tenantOf(name) === tenant);
 }
 
-/** Everybody slows down, so that long faults stay cheap. */
-function think(step: number): Promise<void> {
-  return sleep(Math.random() * Math.min(200 * (step + 1), 5000));
-}
-
-/** Creates, stops, starts and deletes VMs. */
+/** Creates, stops, starts and deletes VMs, and slows down so that long faults stay cheap. */
 async function use(user: string, observed: Observed, signal: AbortSignal): Promise<void> {
   const { kept, restarted } = observed;
   for (let step = 0; !signal.aborted; step += 1) {
@@ -70,20 +67,20 @@ async function use(user: string, observed: Observed, signal: AbortSignal): Promi
         ? client.call('DELETE', path)
         : client.call('POST', `${path}/${action}`));
     }
-    await think(step);
+    await sleep(Math.random() * Math.min(200 * (step + 1), 5000));
   }
 }
 
-/** An administrator's migrations. The controller's own are too rare for a fault to hit one. */
+/** Migrates VMs at random. The controller does so too seldom for a fault to hit a switchover. */
 async function administer(cluster: SimulatedCluster): Promise<void> {
-  for (let step = 0; !cluster.signal.aborted; step += 1) {
+  for (let step = 0; step < MIGRATIONS && !cluster.signal.aborted; step += 1) {
     const places = cluster.nodes().flatMap((node) => running(node).map((vm) => ({ node, vm })));
     if (places.length > 0) {
       const { node, vm } = anyOf(places);
       const to = anyOf(HOSTS.filter((host) => host !== node.id));
       node.migrate(vm, { to }).done.catch((error) => assert(error instanceof DwcpError, error));
     }
-    await think(step);
+    await sleep(Math.random() * 250);
   }
 }
 
