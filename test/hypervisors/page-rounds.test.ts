@@ -132,3 +132,16 @@ test('the dirty rate includes the pause between rounds, whether or not a round m
     assert.equal(rounds.progress().dirtyBytesPerSec, 128 * 4096);
   }
 });
+
+test('the dirty rate includes the time of slow scans, during which the guest writes too', async () => {
+  const clock = { nowUs: 0 };
+  let nextPage = 0;
+  // The two scans and the sending take a second together.
+  const rounds = openRounds(clock, (pages) => {
+    clock.nowUs += (1_000_000 - ROUND_US) / 2;
+    pages.addRange(nextPage, 32);
+    nextPage += 32;
+  });
+  for (let count = 0; count < 3; count += 1) await toPromise((done) => rounds.round(done));
+  assert.equal(rounds.progress().dirtyBytesPerSec, 64 * 4096);
+});

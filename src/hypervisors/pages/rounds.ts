@@ -315,8 +315,7 @@ export class PageRounds implements SentPages {
 
   #end(round: Round): void {
     const { sentPages, isLast, startedUs, scanUs, done } = round;
-    const roundUs = this.#host.nowUs() - startedUs;
-    const elapsedUs = Math.max(1, Math.round(roundUs - (scanUs ?? 0)));
+    const elapsedUs = Math.max(1, Math.round(this.#host.nowUs() - startedUs - (scanUs ?? 0)));
     const report = { sentPages, remainingBytes: 0, elapsedUs, stopped: isLast };
     if (isLast) {
       this.#round = null;
@@ -328,24 +327,25 @@ export class PageRounds implements SentPages {
       if (this.#round !== round) return;
       this.#round = null;
       const dirtyPages = this.#dirtyPages.size();
-      this.#measureDirtyRate(round, roundUs, dirtyPages);
+      this.#measureDirtyRate(round, dirtyPages);
       const remainingBytes = dirtyPages * PAGE_BYTES;
       done(succeeded({ ...report, remainingBytes, scanUs: scanOutcome.value }));
     });
   }
 
   /**
-   * Counts the pause before the round too. A held migration's round is so short that it meets
-   * either one burst of the guest's writes or none.
+   * Counts the pause before the round and the scan after it too. A held migration's round is so
+   * short that it meets either one burst of the guest's writes or none.
    */
-  #measureDirtyRate(round: Round, roundUs: number, dirtyPages: number): void {
+  #measureDirtyRate(round: Round, dirtyPages: number): void {
     const previous = this.#roundEnd;
-    const pauseUs = previous === null ? 0 : round.startedUs - previous.atUs;
+    const nowUs = this.#host.nowUs();
+    const sinceUs = previous?.atUs ?? round.startedUs;
     const pausePages = previous === null ? 0 : Math.max(0, round.sentPages - previous.dirtyPages);
-    const trackedUs = Math.max(1, round.firstRoundSlices?.meanTrackingAgeUs ?? pauseUs + roundUs);
+    const trackedUs = Math.max(1, round.firstRoundSlices?.meanTrackingAgeUs ?? nowUs - sinceUs);
     const dirtyBytes = (pausePages + dirtyPages) * PAGE_BYTES;
     this.#dirtyBytesPerSec = Math.round((dirtyBytes / trackedUs) * 1e6);
-    this.#roundEnd = { atUs: this.#host.nowUs(), dirtyPages };
+    this.#roundEnd = { atUs: nowUs, dirtyPages };
   }
 
   /**
