@@ -119,6 +119,8 @@ test('a device that calls a linked host off causes no failover, even after the o
   const site = new Site('alwaysOff');
   site.awaitsDistrust();
   assert.match(site.problems.join(), /^b will not fence a.* "off" while a was running.*,c will/);
+  // An agent shows its verdict a few disk operations before it has stored it.
+  site.waits(1);
   for (const name of HOSTS) site.group.host(name).crash();
   for (const name of ['b', 'c']) site.group.agents.restart(site.group.host(name));
   site.waits(40);
