@@ -47,6 +47,13 @@ identity: ${JSON.stringify({ certFile, keyFile, caFile })}
 `;
 }
 
+function writeCache(name, { script }) {
+  // V8 does not check the contents, so no command may find half a file.
+  const unfinished = join(CODE_CACHE, 'unfinished');
+  writeFileSync(unfinished, script.createCachedData());
+  renameSync(unfinished, join(CODE_CACHE, name));
+}
+
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-code-cache-'));
 process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
 const config = join(directory, 'agent.yaml');
@@ -60,10 +67,14 @@ process.env.DWCP_ADMIN_LISTEN = '127.0.0.1:0';
 await loadBundle().main(['status']);
 
 mkdirSync(CODE_CACHE, { recursive: true });
-const unfinished = join(CODE_CACHE, 'unfinished');
-for (const [name, { script }] of loadedFiles) {
-  // V8 does not check the contents, so no command may find half a file.
-  writeFileSync(unfinished, script.createCachedData());
-  renameSync(unfinished, join(CODE_CACHE, name));
-}
+for (const [name, file] of loadedFiles) writeCache(name, file);
+
+// An agent changes V8's flags while it loads, and code fits only the flags under which it is saved.
+// So each of its own files is saved as it is loaded. The agent then ends, for want of a configuration.
+loadedFiles.set = (name, file) => {
+  writeCache(name, file);
+  return Map.prototype.set.call(loadedFiles, name, file);
+};
+writeFileSync(config, '');
+await loadBundle().main(['agent']);
 process.exit(0);

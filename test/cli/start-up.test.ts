@@ -58,6 +58,13 @@ for (const { args, kibMax } of BUDGETS) {
   });
 }
 
+test('the code cache has what an agent precompiles', () => {
+  const { files } = loadedBy(['agent', '--config', '/dev/null']);
+  // The files that it shares with other commands are cached for those, under other flags.
+  const missed = files.filter(([, isCacheRejected]) => isCacheRejected !== false);
+  assert.ok(missed.length < files.length / 4, `${missed.length} of ${files.length} files`);
+});
+
 test('a bundled package that a command imports on demand has its named exports', () => {
   const args = [join(checkout, 'bin/dwcp.js'), 'config', 'show', config];
   const output = execFileSync(process.execPath, args, { env: { DWCP_NO_SETUP: '1' } });
