@@ -1,20 +1,23 @@
 /**
  * Uses the web UI of three real agents in a browser, as an administrator does. The tests share the
- * cluster and build on each other. Screenshots in three widths are left in build/page.
+ * cluster, which is reset before each. Screenshots in three widths are left in build/page.
  */
+
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { after, before, describe, test } from 'node:test';
+import { after, before, beforeEach, describe, test } from 'node:test';
 import type { MigrateOptions } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
+import { parseBytes } from '../../../src/util/units.ts';
 import { Browser, hasBrowser } from '../../util/browser.ts';
-import { clientOf, hasEnded, settled, startCluster } from '../../util/cluster.ts';
+import { clientOf, hasEnded, ready, settled, startCluster } from '../../util/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
 
 const SCREENSHOTS = new URL('../../../../build/page/', import.meta.url);
 const MIB = 2 ** 20;
 /** At this rate a migration lasts until the test ends it. */
 const CRAWL_BYTES_PER_SEC = 64 * 1024;
+const VMS = ['web', 'db', 'mail'];
 const RUNNING = 'Running migrations';
 const FINISHED = 'Finished migrations';
 
@@ -45,6 +48,26 @@ function beginMigration(vm: string, options: MigrateOptions): void {
     .catch(() => {});
 }
 
+/** Begins a migration that does not end by itself, and waits for it in the view of migrations. */
+async function crawl(vm: string, to: string): Promise<void> {
+  beginMigration(vm, { to, maxBandwidth: CRAWL_BYTES_PER_SEC });
+  await open('/moves');
+  await browser.rowWith(RUNNING, new RegExp(`^${vm}\ta → ${to}\tprecopy.*Cancel`, 's'));
+}
+
+async function migrateWebThereAndBack(): Promise<void> {
+  for (const [from, to] of ['ab', 'ba']) {
+    await open('/vms');
+    await browser.rowWith('VMs', new RegExp(`^web\trunning\t${from}`));
+    await browser.press('Migrate…', 'web');
+    await browser.press(`Migrate to ${to}`);
+    await browser.textWith('Running');
+    await open('/vms');
+    await browser.rowWith('VMs', new RegExp(`^web\trunning\t${to}`));
+    await settled(cluster);
+  }
+}
+
 async function cancelMigrations(source: string, vm?: string): Promise<void> {
   const client = clientOf(cluster, source);
   for (const each of await client.migrations())
@@ -57,6 +80,29 @@ async function limitLinksOfA(bytesPerSec: number): Promise<void> {
 
 async function firstColumn(table: string): Promise<unknown[]> {
   return (await browser.rows(table)).map(([first]) => first);
+}
+
+function median(values: readonly number[]): number {
+  return values.toSorted((one, other) => one - other)[values.length >> 1] ?? Number.NaN;
+}
+
+/** Undoes what a test has left, also one that failed halfway: all VMs run on a, whose page is open. */
+async function reset(): Promise<void> {
+  await ready(cluster);
+  await until(async () => {
+    for (const host of cluster.clients.keys()) await cancelMigrations(host);
+    return (await clientOf(cluster, 'a').plans()).every(({ state }) => state === 'ended');
+  });
+  await limitLinksOfA(0);
+  await settled(cluster);
+  for (const { vm, owner } of (await clientOf(cluster, 'a').status()).owners) {
+    const client = clientOf(cluster, owner);
+    if (!VMS.includes(vm)) await client.call('stopVm', { vm, force: true });
+    else if (owner !== 'a') await client.migrate(vm, { to: 'a' }, () => {});
+  }
+  await settled(cluster);
+  await browser.setOffline(false);
+  await logIn('a');
 }
 
 describe('the web UI', {
@@ -72,10 +118,10 @@ describe('the web UI', {
       Browser.open(),
     ]);
     const guest = { memoryBytes: 32 * MIB, dirtyBytesPerSec: MIB / 2 };
-    for (const vm of ['web', 'db', 'mail'])
-      await clientOf(cluster, 'a').startGuest('memory', vm, guest);
+    for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);
     mkdirSync(SCREENSHOTS, { recursive: true });
   });
+  beforeEach(reset);
   after(async () => {
     await browser?.close();
     await cluster?.stop();
@@ -92,18 +138,7 @@ describe('the web UI', {
     await browser.textWith('all are up');
   });
 
-  test("the list of VMs migrates any host's VM", async () => {
-    for (const [from, to] of ['ab', 'ba']) {
-      await open('/vms');
-      await browser.rowWith('VMs', new RegExp(`^web\trunning\t${from}`));
-      await browser.press('Migrate…', 'web');
-      await browser.press(`Migrate to ${to}`);
-      await browser.textWith('Running');
-      await open('/vms');
-      await browser.rowWith('VMs', new RegExp(`^web\trunning\t${to}`));
-      await settled(cluster);
-    }
-  });
+  test("the list of VMs migrates any host's VM", migrateWebThereAndBack);
 
   test('a read-only web UI says that it is, and offers no action', async () => {
     await logIn('c');
@@ -127,6 +162,7 @@ describe('the web UI', {
   });
 
   test('a migrating VM counts on one host, and each host has its address', async () => {
+    await crawl('web', 'b');
     await open('/hosts');
     const rows = await browser.rows('Hosts');
     assert.deepEqual(
@@ -137,9 +173,8 @@ describe('the web UI', {
   });
 
   test('every view fits a phone, a tablet and a laptop', async () => {
-    beginMigration('db', { to: 'c', maxBandwidth: CRAWL_BYTES_PER_SEC });
-    await open('/moves');
-    await browser.rowWith(RUNNING, /^db.*Cancel/s);
+    await crawl('web', 'b');
+    await crawl('db', 'c');
     for (const view of [
       'overview',
       'vms',
@@ -160,7 +195,8 @@ describe('the web UI', {
   });
 
   test("the focus does not pass to another migration's button", async () => {
-    await open('/moves');
+    await crawl('web', 'b');
+    await crawl('db', 'c');
     await untilEqual(() => firstColumn(RUNNING), ['db', 'web'], 'two migrations');
     await browser.evaluate('document.querySelector("td button").focus()');
     assert.equal(await browser.evaluate('document.activeElement.innerText'), 'Cancel');
@@ -170,6 +206,7 @@ describe('the web UI', {
   });
 
   test('a cancel is no fault to fix', async () => {
+    await crawl('web', 'b');
     await browser.press('Cancel', 'web');
     await browser.textWith('No migration is running');
     await settled(cluster);
@@ -180,13 +217,20 @@ describe('the web UI', {
   });
 
   test('every host lists finished migrations newest first, with their time and duration', async () => {
+    await migrateWebThereAndBack();
+    await crawl('db', 'c');
+    await cancelMigrations('a');
+    await settled(cluster);
+    await crawl('web', 'b');
+    await cancelMigrations('a');
     const expected = [
       'web,a → b,cancelled',
       'db,a → c,cancelled',
       'web,b → a,done',
       'web,a → b,done',
     ];
-    const listed = async () => (await browser.rows(FINISHED)).map((row) => row.slice(1, 4).join());
+    const listed = async (count = expected.length) =>
+      (await browser.rows(FINISHED)).slice(0, count).map((row) => row.slice(1, 4).join());
     await untilEqual(listed, expected, 'the list that grew while it was open');
     await logIn('c');
     await open('/moves');
@@ -196,10 +240,12 @@ describe('the web UI', {
       assert.match(duration, /^[\d.]+ (ms|s|min)$/);
     }
     await open('/moves?filter=done');
-    await untilEqual(listed, expected.slice(2), 'the filtered list');
+    await untilEqual(() => listed(2), expected.slice(2), 'the filtered list');
+    for (const row of await listed(Number.POSITIVE_INFINITY)) assert.match(row, /,done$/);
   });
 
   test('the history says who did what, narrows to one VM, and grows without a reload', async () => {
+    await migrateWebThereAndBack();
     await open('/events');
     await browser.rowWith('Events', /\tmigrated b -> a\tweb\toperator \(web UI\)\t.*\tdone$/);
     await browser.evaluate(`{ const select = document.querySelector('select');
@@ -218,24 +264,32 @@ describe('the web UI', {
   test("a held migration shows the guest's true rate of writes, and another host cuts it over", async () => {
     await logIn('b');
     beginMigration('web', { to: 'c', hold: true });
-    const rates = new Set<string>();
+    const shownByRound = new Map<number, number>();
+    const writtenByRound = new Map<number, number>();
     await until(
       async () => {
         const [, , , , rate = ''] = await browser.rowWith(RUNNING, /^web\ta → c\tholding/);
         const round = (await clientOf(cluster, 'a').migrations()).at(-1)?.round ?? 0;
         // The first round alone is too short to measure, and this page learns of it a second late.
-        if (round > 3) rates.add(rate);
-        return round > 7;
+        if (round <= 3) return false;
+        const guest = (await clientOf(cluster, 'a').guests()).find(({ name }) => name === 'web');
+        shownByRound.set(round, parseBytes(rate));
+        writtenByRound.set(round, guest?.workload?.dirtyBytesPerSec ?? assert.fail('no workload'));
+        return shownByRound.size > 8;
       },
       'several rounds',
       { everyMs: 200 },
     );
-    for (const rate of rates) assert.match(rate, /^[2-8]\d\d KiB\/s$/);
+    // On a busy machine the guest writes less than it was asked to, and an agent that is held up
+    // counts some of one round's writes in the next.
+    const [shown, written] = [[...shownByRound.values()], [...writtenByRound.values()]];
+    const ratio = median(shown) / median(written);
+    assert.ok(
+      ratio > 0.5 && ratio < 1.75,
+      `the page shows ${shown}, the guest wrote ${written}`,
+    );
     await browser.press('Cut over');
     await browser.rowWith('VMs', /^web\trunning\tc/);
-    await settled(cluster);
-    await clientOf(cluster, 'c').migrate('web', { to: 'a' }, () => {});
-    await logIn('a');
   });
 
   test('the filter searches what the rows show', async () => {
@@ -283,11 +337,13 @@ describe('the web UI', {
 
   test('the error of a cut network goes when the network is back', async () => {
     const alerts = () => browser.evaluate('document.querySelectorAll("[role=alert]").length');
+    await open('/plans');
+    await browser.textWith('Plan to evacuate a');
     await browser.setOffline(true);
     await untilEqual(alerts, 1, 'an error');
     await browser.setOffline(false);
     await untilEqual(alerts, 0, 'no error');
-    await browser.textWith('evacuate a finished');
+    await browser.textWith('Plan to evacuate a');
   });
 
   test('the page of a frozen agent claims nothing, and comes back with it', async () => {
@@ -301,8 +357,9 @@ describe('the web UI', {
     await browser.textWith('all are up');
   });
 
-  test('the page of a killed agent claims nothing, and the other hosts report it', async () => {
+  test('the page of a killed agent claims nothing, and the other hosts report it', async (t) => {
     await cluster.crash('a');
+    t.after(() => cluster.restart('a'));
     assert.doesNotMatch(await browser.textWith('No connection to the agent'), /Quorum|are up/);
     writeFileSync(new URL('lost.png', SCREENSHOTS), await browser.screenshot());
     await logIn('b');
