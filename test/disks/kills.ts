@@ -6,7 +6,6 @@
 import assert from 'node:assert/strict';
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
@@ -16,6 +15,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, isArmed } from '../integration/faults/fail-point.ts';
 import { guestProcesses, isFrozen } from '../integration/faults/processes.ts';
+import { bundled } from '../util/bundled.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { assertNoDifference } from '../util/no-difference.ts';
 import { until } from '../util/until.ts';
@@ -55,7 +55,7 @@ const workload = `dwcp.fill=0 dwcp.dirty=4096 dwcp.disk=${MIB / 4} dwcp.disk-dir
 const { qemu, args } = await prepareLinuxVm('disk', 128 * MIB, workload);
 const cluster = await startCluster({
   settings: { qemu, log: { level: 'error' } },
-  program: fileURLToPath(new URL('../integration/faults/faulty-agent.js', import.meta.url)),
+  program: await bundled(new URL('../integration/faults/faulty-agent.js', import.meta.url)),
   environment: (directory, node) => ({ DWCP_FAIL_POINT: join(directory, `${node}.fail`) }),
 });
 const watch = new TickWatch(cluster.dataDirs);

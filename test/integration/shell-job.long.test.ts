@@ -17,13 +17,14 @@ import {
   readStartTicks,
 } from '../../src/hypervisors/process/control.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
+import { bundled } from '../util/bundled.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';
 import { armFailPoint } from './faults/fail-point.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
-const FAULTY_AGENT = fileURLToPath(new URL('./faults/faulty-agent.js', import.meta.url));
+const FAULTY_AGENT = await bundled(new URL('./faults/faulty-agent.js', import.meta.url));
 const WATCH_MS = 1_000;
 
 for (const make of [memoryArm, qemuArm]) {

@@ -5,13 +5,13 @@
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 import { type Arm, memoryArm, qemuArm } from '../integration/faults/arms.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
+import { bundled } from '../util/bundled.ts';
 import type { GuestKind } from './cells.ts';
 import {
   type HeartbeatReader,
@@ -20,7 +20,7 @@ import {
 } from './heartbeat-reader.ts';
 import { HOSTS, type Host, Network } from './network.ts';
 
-const AGENT = fileURLToPath(new URL('./failpoint-agent.js', import.meta.url));
+const AGENT = new URL('./failpoint-agent.js', import.meta.url);
 export const GUEST = 'vm';
 
 export class SoakCluster {
@@ -55,7 +55,7 @@ export class SoakCluster {
     const memoryReader = guest === 'memory' ? new MemoryHeartbeatReader(pipePath) : null;
     const cluster = await startDemoCluster({
       settings: { ...withPipes(arm.settings, scratch), bulkPort },
-      program: AGENT,
+      program: await bundled(AGENT),
       hosts,
       flags: (directory, node) => [
         ...['--test-failpoints', failPointFile(directory, node)],

@@ -10,6 +10,7 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { bundled } from '../../util/bundled.ts';
 import { clientOf, ready, startCluster } from '../../util/cluster.ts';
 import { assertNoDifference } from '../../util/no-difference.ts';
 import { until } from '../../util/until.ts';
@@ -64,7 +65,7 @@ export class FaultyMigrations {
   static async start(arm: Arm): Promise<FaultyMigrations> {
     const cluster = await startCluster({
       settings: arm.settings,
-      program: fileURLToPath(new URL('./faulty-agent.js', import.meta.url)),
+      program: await bundled(new URL('./faulty-agent.js', import.meta.url)),
       environment: (directory, node) => ({ DWCP_FAIL_POINT: failPointFile(directory, node) }),
     });
     const migrations = new FaultyMigrations(cluster, arm);

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoClient, DemoCluster } from '../../../src/lab/cluster.ts';
 import { type LinuxGuestCommandLine, prepareLinuxVm } from '../../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
+import { bundled } from '../../util/bundled.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { armFailPoint, type FailPoint, isArmed } from '../faults/fail-point.ts';
@@ -49,7 +49,7 @@ async function withGuest(
   let directory = '';
   const cluster = await startSeparateCluster({
     settings: { qemu: busy.qemu, link: { mode: 'datacenter' } },
-    program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
+    program: await bundled(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (of, node) => {
       directory = of;
       return { DWCP_FAIL_POINT: failPoint(of, node) };

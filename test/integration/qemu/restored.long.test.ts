@@ -4,12 +4,12 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
+import { bundled } from '../../util/bundled.ts';
 import { hasEnded, ready } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { anyError, until } from '../../util/until.ts';
@@ -47,7 +47,7 @@ const migrate = (from: Host, options: MigrateOptions): Promise<MigrationReceipt>
 before(async () => {
   cluster = await startSeparateCluster({
     settings: { qemu, link: { chunkBytes: 2 ** 16 }, group: { electionMs: 1000 } },
-    program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
+    program: await bundled(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (directory, host) => ({ DWCP_FAIL_POINT: failPoint(directory, host) }),
   });
 });
