@@ -1,6 +1,6 @@
 // Runs the test files of dist/test whose path contains an argument, or all files.
 // `--name TEXT` selects tests by name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those.
-// `--shard I/N` runs every N-th file, starting with the I-th.
+// `--shard I/N` runs every N-th file, starting with the I-th. `--jobs N` runs N processes at once.
 // `--except A,B` leaves out the files whose path contains A or B. `--except-listed FILE` and `--only-listed FILE` take
 // a JSON object whose keys are source paths. `--list` prints the selected files and runs nothing.
 // Tests that need a lab or libvirt run only when named or listed, and never with `--no-labs`.
@@ -26,6 +26,8 @@ const take = (flag, count = 1) => {
 };
 const name = take('--name', 2);
 const isQuick = take('--quick') !== null;
+// Many quick tests wait for sockets and timers, so two of them would leave a core idle.
+const jobs = take('--jobs', 2) ?? (isQuick ? 3 : 2);
 const isLong = take('--long') !== null;
 const isWithoutLabs = take('--no-labs') !== null;
 const isListing = take('--list') !== null;
@@ -71,24 +73,28 @@ const usesEmulatedHost =
   process.env['LAB_EXCHANGE'] !== undefined ||
   files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/(?:apparmor|watchdog))/.test(path));
 const limitMs = usesEmulatedHost ? 3_600_000 : 1_200_000;
-// Node 20 parses these at the start of every process, and no quick test downloads with Node.
-if (isQuick) delete process.env['NODE_EXTRA_CA_CERTS'];
 const seed = execFileSync(join(root, '.ci/seed'), { encoding: 'utf8' }).trim();
+const env = { ...process.env, DWCP_TEST_COSTS: costs, DWCP_SEED: seed };
+if (isQuick) {
+  env.DWCP_CI ??= 'gate';
+  // Node 20 parses these at the start of every process, and no quick test downloads with Node.
+  delete env.NODE_EXTRA_CA_CERTS;
+}
 const programs = isQuick ? groupByProcess(root, files, folder) : files;
 const result = spawnSync(
   process.execPath,
   // The timeout ends a test file that hangs, or that passes and leaves a socket open.
   [
     ...['--import', './scripts/test-cost.mjs', '--import', './scripts/test-exit.mjs'],
-    // Source maps cost a third of each file's start-up, so only a run of selected files gets them.
-    ...(wanted.length > 0 ? ['--enable-source-maps'] : []),
-    ...['--test', '--test-concurrency=2'],
+    // Source maps cost a third of each file's start-up, so only selected files get them, and not with --quick.
+    ...(wanted.length > 0 && !isQuick ? ['--enable-source-maps'] : []),
+    ...['--test', `--test-concurrency=${jobs}`],
     ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
     ...['--test-reporter=./scripts/test-skips.mjs', `--test-reporter-destination=${skips}`],
     ...(name === null ? [] : [`--test-name-pattern=${literally(name)}`]),
     ...[`--test-timeout=${limitMs}`, ...programs],
   ],
-  { stdio: 'inherit', cwd: root, env: { ...process.env, DWCP_TEST_COSTS: costs, DWCP_SEED: seed } },
+  { stdio: 'inherit', cwd: root, env },
 );
 reportCosts();
 if (result.status !== 0) console.error(`to repeat the same random cases, set DWCP_SEED=${seed}`);

@@ -19,6 +19,7 @@ function checkoutWith(files: Readonly<Record<string, string>>): string {
     'scripts/test-cost.mjs',
     'scripts/test-exit.mjs',
     'scripts/test-groups.mjs',
+    'scripts/test-in-turn.mjs',
     'scripts/test-skips.mjs',
   ]) {
     cpSync(join(checkout, path), join(root, path), { recursive: true });
@@ -59,7 +60,7 @@ test('the CI gate runs npm test with the list of allowed skips, and passes when 
   const { status, said: output } = gate('nothing');
   assert.equal(status, 0, output);
   assert.match(output, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
-  assert.match(output, /0 of 7 stages failed/);
+  assert.match(output, /0 of 8 stages failed/);
 });
 
 test('a failing stage fails the CI gate, is not retried, and does not prevent later stages from running', () => {
@@ -68,7 +69,7 @@ test('a failing stage fails the CI gate, is not retried, and does not prevent la
   assert.equal(output.match(/^ran scripts\/check/gm)?.length, 1);
   assert.match(output, /lint and types: FAILED with status 3/);
   assert.match(output, /long tests of the promise: passed/);
-  assert.match(output, /1 of 7 stages failed/);
+  assert.match(output, /1 of 8 stages failed/);
 });
 
 test('a stage that fails in the background fails the CI gate', () => {
@@ -256,7 +257,7 @@ test('the CI gate runs every stage, regardless of the saved results of a full ru
   assert.equal(full(['quick']).status, 0);
   const { said: output } = run(root, ['.ci/run']);
   assert.match(output, /^ran test in gate$/m);
-  assert.match(output, /0 of 7 stages failed/);
+  assert.match(output, /0 of 8 stages failed/);
 });
 
 test('a skipped test fails the run unless the list of allowed skips has its name, its skip message and a reason', () => {
@@ -286,18 +287,43 @@ test('a skipped test fails the run unless the list of allowed skips has its name
   assert.deepEqual(unlisted.said.match(/(?<=NOT RUN: ")[^"]+/g), tests);
 });
 
-test('quick simulator tests share a process unless they use it, and a failure among them fails the run', () => {
-  const testFile = (name: string, body: string) => ({
-    [`test/sim/${name}.test.ts`]: '',
-    [`dist/test/sim/${name}.test.js`]: `globalThis.loaded = (globalThis.loaded ?? '') + '${name}';
-      require('node:test')('loaded ' + loaded, () => { ${body} });`,
-  });
+/** Runs these quick test files. Each has one test, whose name lists the files that its process has loaded. */
+function runQuick(codeByName: Readonly<Record<string, string>>) {
+  const files = Object.entries(codeByName).flatMap(([name, code]) => [
+    [`test/some/${name}.test.ts`, ''],
+    [
+      `dist/test/some/${name}.test.js`,
+      `import { after, test } from 'node:test';\n${code};
+      globalThis.loaded = (globalThis.loaded ?? '') + '${name}';
+      test('loaded ' + loaded, () => {});`,
+    ],
+  ]);
   const root = checkoutWith({
-    ...testFile('a', 'throw new Error()'),
-    ...testFile('b', ''),
-    ...testFile('c', 'process.umask(0)'),
+    ...Object.fromEntries(files),
+    'package.json': '{ "type": "module" }',
+    'dist/test/some/masks.js': 'process.umask(0);',
+    'dist/sim/index.js': '',
   });
-  const { status, said: output } = run(root, [process.execPath, 'scripts/test.mjs', '--quick']);
-  assert.equal(status, 1);
-  for (const result of [/✖ loaded a /, /✔ loaded ab /, /✔ loaded c /]) assert.match(output, result);
+  return run(root, [process.execPath, 'scripts/test.mjs', '--quick']);
+}
+
+test('quick files share a process in turn, unless they or their helpers change it or load the simulator', () => {
+  const { status, said: output } = runQuick({
+    a: "after(() => { loaded += '.' })",
+    b: '',
+    c: 'process.umask(0)',
+    d: "import './masks.js'",
+    e: "import '../../sim/index.js'",
+  });
+  assert.equal(status, 0, output);
+  assert.deepEqual(output.match(/(?<=✔ loaded )\S+/g)?.sort(), ['a', 'a.b', 'c', 'd', 'e']);
+});
+
+test('a file that fails in a test, in a hook or as it loads fails the run, and the next file still runs', () => {
+  const fail = '() => { throw new Error() }';
+  for (const a of [`test(${fail})`, `after(${fail})`, `(${fail})()`]) {
+    const { status, said: output } = runQuick({ a, b: '' });
+    assert.equal(status, 1, a);
+    assert.match(output, /✔ loaded a?b /);
+  }
 });
