@@ -5,8 +5,10 @@
  * quarter for QEMU. The gate picks half as many, because its seeds also strike at these steps.
  * `DWCP_SEED` replays a run, and `DWCP_KILLS` sets the number of migrations per guest.
  */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isGate } from '../util/gate.ts';
 import { seed } from '../util/seed.ts';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';
 import { Draw } from './faults/draw.ts';
@@ -49,6 +51,6 @@ function nameOf({ action, victim, seenBy, step, isClaimed }: Scenario): string {
 test('there are at least 50 fault scenarios to choose from', () =>
   assert.ok(scenarios.length >= 50));
 
-const memoryShare = process.env['DWCP_CI'] === 'gate' ? 1 / 4 : 1 / 2;
+const memoryShare = isGate ? 1 / 4 : 1 / 2;
 outlives(memoryArm, memoryShare);
 outlives(qemuArm, memoryShare / 2);

@@ -1,16 +1,18 @@
 /** Runs part of `npm run soak`, and shows that its checks can fail. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { cellsOf, FAULTS, GUESTS, VICTIMS } from '../soak/cells.ts';
 import { type SoakReport, soak } from '../soak/soak.ts';
 import { migrationSteps } from '../soak/steps.ts';
+import { isGate } from '../util/gate.ts';
 import { seed } from '../util/seed.ts';
 import { Draw } from './faults/draw.ts';
 
 /** Longer than every timeout of a source whose guest is frozen. */
 const LONG_CUT_MS = 11_500;
 /** Runs per kind of guest, drawn from all fault combinations. */
-const RUNS = 4;
+const RUNS = isGate ? 2 : 4;
 /** A generous limit, because this test shares its CPUs. `npm run soak` checks the recovery time. */
 const RUNS_AGAIN_WITHIN_MS = 60_000;
 const everything = { guests: GUESTS, victims: VICTIMS, faults: FAULTS, step: null };

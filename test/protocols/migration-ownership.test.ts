@@ -4,6 +4,7 @@ import type { MigratedKind } from '../../src/ports/hypervisor.ts';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { fc } from '../util/fast-check.ts';
+import { isGate } from '../util/gate.ts';
 import { check } from './migration-scenes.ts';
 import {
   FAULTS,
@@ -11,6 +12,8 @@ import {
   MigrationWorld,
   type WorldOptions,
 } from './migration-world/migration-world.ts';
+
+const RUNS = isGate ? 2_500 : 10_000;
 
 const PAGES = 20_000;
 const FROZEN_MESSAGE = { type: 'fenced', epoch: 2, postcopy: false } as const;
@@ -144,7 +147,7 @@ describe('a migrating VM', () => {
         check(world);
         if (world.settledBy === 'moved') assert.equal(world.guest.copies.destination, 'stopped');
       }),
-      { numRuns: 2_000, examples: [[[]]] },
+      { numRuns: RUNS / 5, examples: [[[]]] },
     );
   });
 
@@ -155,7 +158,7 @@ describe('a migrating VM', () => {
         heal(world);
         checkSettled(world);
       }),
-      { numRuns: 10_000, examples: [['after', 'qemu', ASKED_TWICE]] },
+      { numRuns: RUNS, examples: [['after', 'qemu', ASKED_TWICE]] },
     );
   });
 
@@ -166,7 +169,7 @@ describe('a migrating VM', () => {
         heal(world);
         check(world);
       }),
-      { numRuns: 10_000 },
+      { numRuns: RUNS },
     );
   });
 

@@ -2,12 +2,14 @@
  * Post-copy in the pure state machines: which host may run the guest, and when the source is no
  * longer needed.
  */
+
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { Timed } from '../../src/protocols/migration/types.ts';
 import { DwcpError, failed } from '../../src/util/errors.ts';
 import { fc } from '../util/fast-check.ts';
+import { isGate } from '../util/gate.ts';
 import { check } from './migration-scenes.ts';
 import { GONE } from './migration-world/migration-script.ts';
 import {
@@ -169,7 +171,7 @@ describe('a non-converging VM with post-copy allowed', () => {
         heal(world);
         check(world);
       }),
-      { numRuns: 10_000, examples: [[CLAIMED_BEHIND_THE_COMMIT]] },
+      { numRuns: isGate ? 2_500 : 10_000, examples: [[CLAIMED_BEHIND_THE_COMMIT]] },
     );
   });
 });

@@ -1,13 +1,19 @@
 /** Three agents on separate hosts, for the guest that counts. */
+
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { pidsWithArgument } from '../../../src/hypervisors/process/find.ts';
+import {
+  descriptorLinks,
+  pidsWithArgument,
+  readTextOrEmpty,
+} from '../../../src/hypervisors/process/find.ts';
 import { launchQemu, qmpArgument } from '../../../src/hypervisors/vmm/launch.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
+import { isGate } from '../../util/gate.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { qemu } from './counter.ts';
@@ -31,7 +37,7 @@ export const WAYS: readonly { readonly dataPath: DataPathName; readonly mode: Mo
   { dataPath: 'stream', mode: 'datacenter' },
 ];
 /** Faults meet each data path and each mode in the gate, and every pair of them in the full run. */
-export const FAULTY_WAYS: typeof WAYS = process.env['DWCP_CI'] === 'gate' ? WAYS.slice(0, 2) : WAYS;
+export const FAULTY_WAYS: typeof WAYS = isGate ? WAYS.slice(0, 2) : WAYS;
 /** Long enough even on a very busy machine. */
 export const AGENT_BACK_WITHIN_MS = 300_000;
 
@@ -130,4 +136,15 @@ export function qemuDirectories(cluster: DemoCluster, host: number): readonly st
   const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
   if (!existsSync(guests)) return [];
   return readdirSync(guests);
+}
+
+/**
+ * Whether the agent has connected to the socket on which the destination QEMU waits for the device
+ * state.
+ */
+export function isConnected(pid: number): boolean {
+  const connections = [
+    ...readTextOrEmpty(`/proc/${pid}/net/unix`).matchAll(/ 03 +(\d+) \S+\/in$/gm),
+  ];
+  return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
 }

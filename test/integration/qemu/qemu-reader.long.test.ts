@@ -2,6 +2,7 @@
  * The hardest memory to migrate: pages that a disk writes directly, bypassing the page cache, and
  * that nothing else touches.
  */
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,6 +16,7 @@ import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { prepareLinuxVm } from '../../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { kill } from '../../hypervisors/kill.ts';
+import { isGate } from '../../util/gate.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { readerDisk } from './reader-disk.ts';
@@ -24,7 +26,7 @@ const PAGES = MEMORY_BYTES / 4096;
 /** Fifty moves take two minutes, so CI asks for them in its last stage. */
 const MIGRATION_COUNT = Number(process.env['DWCP_READER_MOVES'] ?? 6);
 const ACCEL = process.env['DWCP_READER_ACCEL'];
-const TRACKINGS = process.env['DWCP_CI'] === 'gate' ? 200 : 1_000;
+const TRACKINGS = isGate ? 200 : 1_000;
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-reader-'));
 after(() => rmSync(directory, { recursive: true, force: true }));

@@ -13,13 +13,14 @@ import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { isStopping } from '../../../src/protocols/vms/restart/wanted.ts';
 import { type Completion, type Outcome, succeeded } from '../../../src/util/errors.ts';
+import { isGate } from '../../util/gate.ts';
 import { refusal } from '../agent-group.ts';
 import { Site, THREE, VM } from './site.ts';
 
 const SPEC: VmSpec = { kind: 'qemu', args: ['-m', '1M'], sharedDisks: [], localDisks: [] };
 const STILL_RUNS = /"db" was released, and is still running on "a" as process \d+.*vm adopt db/;
 /** Each kill needs a new world, so not every event gets one. */
-const EVENTS_BETWEEN_KILLS = 4;
+const EVENTS_BETWEEN_KILLS = isGate ? 12 : 4;
 
 /** The VM has autostart, and runs on a. */
 function siteWithVm(): Site {
