@@ -128,7 +128,8 @@ describe('the web UI', {
   });
 
   test('a new link logs in the tab that shows an expired one, and a used link keeps the login', async () => {
-    const link = await linkOf('a');
+    // The browser has not logged in on b yet.
+    const link = await linkOf('b');
     await browser.go(link.replace(/#.*/, '#t=expired'));
     await browser.textWith('already used or has expired');
     await browser.go(link);
@@ -284,10 +285,7 @@ describe('the web UI', {
     // counts some of one round's writes in the next.
     const [shown, written] = [[...shownByRound.values()], [...writtenByRound.values()]];
     const ratio = median(shown) / median(written);
-    assert.ok(
-      ratio > 0.5 && ratio < 1.75,
-      `the page shows ${shown}, the guest wrote ${written}`,
-    );
+    assert.ok(ratio > 0.5 && ratio < 1.75, `the page shows ${shown}, the guest wrote ${written}`);
     await browser.press('Cut over');
     await browser.rowWith('VMs', /^web\trunning\tc/);
   });
