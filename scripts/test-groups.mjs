@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 /** Code that changes or measures its process would affect the other files, or be affected by them. */
 const NEEDS_OWN_PROCESS = [
   /\bprocess\.(?:argv|chdir|emit|exit\w*|listenerCount|on|once|set[eg]*[ug]id|stdin|umask)\b/,
-  /\bprocess\.env\S* \S*= |\bdelete process\.env|mock\.\w+\(process\b|^mock\./m,
+  /\bprocess\.\S+ (?:\?\?)?= |(?:delete |assign\()process\.env|mock\.\w+\(process\b|^mock\./m,
   /\b(?:cpuUsage|getActiveResourcesInfo|memoryUsage|resourceUsage)\b|\/proc\/self\b|expose.gc/,
 ];
 /** A helper is loaded once, so its hooks would serve only the first file. */

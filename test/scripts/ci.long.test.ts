@@ -310,8 +310,8 @@ function runQuick(codeByName: Readonly<Record<string, string>>) {
 test('quick files share a process in turn, unless they or their helpers change it or load the simulator', () => {
   const { status, said: output } = runQuick({
     a: "after(() => { loaded += '.' })",
-    b: '',
-    c: 'process.umask(0)',
+    b: "process.env.HOME === ''",
+    c: 'process.emitWarning = () => {}',
     d: "import './masks.js'",
     e: "import '../../sim/index.js'",
   });
