@@ -159,7 +159,8 @@ export class Observer<Fakes> {
   }
 
   #afterEvent(): null {
-    if (this.#isInvariantDue) this.#dependencies.loop().observe(this.#checkInvariant);
+    const loop = this.#dependencies.loop();
+    if (this.#isInvariantDue && loop.hasStepped) loop.observe(this.#checkInvariant);
     return null;
   }
 

@@ -32,12 +32,13 @@ export class JobQueue implements Disposable {
     this.#stopCounting = promiseHooks.onBefore(() => this.count()) as () => void;
   }
 
-  /** Returns when no job is left. */
-  drain(): void {
+  /** Runs jobs until none is left, and returns their number. */
+  drain(): number {
     this.#jobs = 0;
     runJobs?.();
     this.#restorePromises?.();
     this.#restorePromises = null;
+    return this.#jobs;
   }
 
   /** Counts a job. Returns false once jobs should be dropped to end an infinite loop. */

@@ -65,6 +65,8 @@ export class GuestLog {
   readonly freezes: GuestFreeze[] = [];
   /** Describes the first page that post-copy delivered with content different from the source's. */
   wrongLatePage: string | null = null;
+  /** Rises when a VM is added, or its `runner` or `last` changes. */
+  version = 0;
   /** For a copy that started with missing pages, the copy that ran before. */
   readonly #sources = new Map<GuestInstance, GuestInstance>();
   readonly #open = new Map<number, number>();
@@ -81,6 +83,7 @@ export class GuestLog {
         isPausedByOperator: false,
       };
       this.vms.set(name, history);
+      this.version += 1;
     }
     return history;
   }
@@ -90,6 +93,7 @@ export class GuestLog {
     const history = this.vm(name);
     history.last = null;
     history.done = 0;
+    this.version += 1;
   }
 
   started(guest: GuestInstance, counter: number, atUs: number): void {
@@ -110,6 +114,7 @@ export class GuestLog {
       this.#sources.set(guest, last);
     history.runner = guest;
     history.last = guest;
+    this.version += 1;
     this.#open.set(guest.instance, this.intervals.length);
     const { vm, instance, host, epoch } = guest;
     this.intervals.push({ vm, instance, host, epoch, fromUs: atUs, toUs: null });
@@ -125,6 +130,7 @@ export class GuestLog {
   stopped(guest: GuestInstance, counter: number, atUs: number): void {
     const history = this.vm(guest.vm);
     if (history.runner === guest) history.runner = null;
+    this.version += 1;
     history.done = Math.max(history.done, counter);
     const index = this.#open.get(guest.instance);
     this.#open.delete(guest.instance);

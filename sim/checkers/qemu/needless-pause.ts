@@ -2,7 +2,7 @@
  * Checks that, with healthy hosts and network, a migration keeps a VM paused only while a QEMU is
  * unresponsive. A longer pause means that the driver waits for an event that cannot come.
  */
-import type { GuestLog } from '../../hypervisor/guest-log.ts';
+import type { GuestLog, VmHistory } from '../../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../../hypervisor/guest-process.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 
@@ -12,8 +12,9 @@ const PAUSE_MAX_US = 25_000_000;
 export class NeedlessPause {
   readonly #log: GuestLog;
   readonly #copies: (vm: string) => readonly GuestProcess[];
-  /** When each VM last ran, or had a reason not to. */
-  readonly #excusedUs = new Map<string, number>();
+  /** The VMs that do not run, and when each last ran or had a reason not to. */
+  #excusedUs = new Map<VmHistory, number>();
+  #seenVersion = 0;
 
   constructor(log: GuestLog, copies: (vm: string) => readonly GuestProcess[]) {
     this.#log = log;
@@ -21,11 +22,15 @@ export class NeedlessPause {
   }
 
   check(nowUs: number): string | null {
-    for (const { vm, runner, lostBecause, isPausedByOperator } of this.#log.vms.values()) {
-      const isRunningOrExcused = runner !== null || lostBecause !== null || isPausedByOperator;
-      const sinceUs = this.#excusedUs.get(vm);
-      if (isRunningOrExcused || sinceUs === undefined || this.#copies(vm).some(isSilent)) {
-        this.#excusedUs.set(vm, nowUs);
+    if (this.#seenVersion !== this.#log.version) {
+      this.#seenVersion = this.#log.version;
+      const off = [...this.#log.vms.values()].filter(({ runner }) => runner === null);
+      this.#excusedUs = new Map(off.map((each) => [each, this.#excusedUs.get(each) ?? nowUs]));
+    }
+    for (const [history, sinceUs] of this.#excusedUs) {
+      const { vm, lostBecause, isPausedByOperator } = history;
+      if (lostBecause !== null || isPausedByOperator || this.#copies(vm).some(isSilent)) {
+        this.#excusedUs.set(history, nowUs);
       } else if (nowUs - sinceUs > PAUSE_MAX_US) {
         return `${vm} has been paused for ${PAUSE_MAX_US / 1e6} s, and every QEMU of it answers`;
       }

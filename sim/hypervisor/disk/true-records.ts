@@ -13,6 +13,7 @@ export class TrueImageRecords {
   readonly #log: GuestLog;
   /** For each VM, the process that had run last at the previous check. */
   readonly #last = new Map<string, GuestInstance | null>();
+  #checkedVersion = 0;
 
   constructor(world: World, log: GuestLog) {
     this.#world = world;
@@ -20,6 +21,8 @@ export class TrueImageRecords {
   }
 
   check(): string | null {
+    if (this.#checkedVersion === this.#log.version) return null;
+    this.#checkedVersion = this.#log.version;
     for (const { vm, last } of this.#log.vms.values()) {
       const before = this.#last.get(vm) ?? null;
       if (before === last) continue;
