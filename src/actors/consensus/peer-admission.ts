@@ -3,6 +3,7 @@
  * because a link needs the decision synchronously, before it delivers the peer's first message.
  */
 
+import type { Clock, Timer } from '../../ports/clock.ts';
 import { LATEST_FORMAT } from '../../protocols/ownership/formats.ts';
 import {
   areDifferentClusters,
@@ -43,6 +44,7 @@ export const INTRODUCTION_ACTOR_PATH = 'introduction';
 
 export interface PeerAdmissionOptions extends Pick<EngineWiring, 'send'> {
   readonly host: string;
+  readonly clock: Clock;
   readonly start: OwnStartRecord;
   /**
    * The cluster's identity and the voters' latest agent starts, as stored before this agent
@@ -74,6 +76,8 @@ interface CheckedPeer {
 const REMEMBERED_PEERS_MAX = 4096;
 /** Keeps the handshake small. An absent host kills any further VMs, as it was declared off. */
 const EXCLUSION_LISTED_VMS_MAX = 200;
+/** While a cluster forms, the voters' starts arrive one by one, and each would go to every peer. */
+const INTRODUCTION_DELAY_US = 100_000;
 
 export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   readonly path = '/gatekeeper';
@@ -94,6 +98,7 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   #currentAndFormerVoters: readonly string[] = [];
   #era = 0;
   #mayVote = true;
+  #introductionTimer: Timer | null = null;
   #wasExcludedByRecovery: boolean;
 
   constructor(options: PeerAdmissionOptions) {
@@ -238,10 +243,23 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
     // After that only identities are compared, and ours never changes.
     if (this.#knownIntroduction !== before && before.identity === null) {
       for (const [peer, { introduction }] of [...this.#peers]) this.#checkPeer(peer, introduction);
-      for (const peer of this.#linkedPeers) this.#sendIntroduction(peer);
+      if (identity === null) this.#introduceSoon();
+      else this.#introduceToAll();
     }
     if (era !== this.#era) this.#checkDataDirIsCurrent();
     this.#era = era;
+  }
+
+  #introduceSoon(): void {
+    const { clock } = this.#options;
+    const atUs = clock.nowUs() + INTRODUCTION_DELAY_US;
+    this.#introductionTimer ??= clock.setTimer(atUs, () => this.#introduceToAll());
+  }
+
+  #introduceToAll(): void {
+    this.#introductionTimer?.cancel();
+    this.#introductionTimer = null;
+    for (const peer of this.#linkedPeers) this.#sendIntroduction(peer);
   }
 
   #sendIntroduction(peer: string): void {

@@ -3,6 +3,7 @@
  * and those that switch to another engine or voter set.
  */
 
+import type { Clock } from '../../ports/clock.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, failed } from '../../util/errors.ts';
@@ -39,6 +40,7 @@ export interface SpawnGroupOptions
     Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
     Pick<EraChangeProposerOptions, 'trust' | 'quarantineAt'> {
   readonly dataDir: string;
+  readonly clock: Clock;
 }
 
 export interface SpawnedGroup {
@@ -63,6 +65,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   let { isExcluded } = boot;
   const peerAdmission: PeerAdmission = new PeerAdmission({
     host,
+    clock: options.clock,
     send,
     storedIntroduction: introduction,
     start: { directoryId: introduction.directoryId, bootCount: boot.bootCount, history },

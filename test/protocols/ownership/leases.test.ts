@@ -208,6 +208,7 @@ test('a host with data format 4 can connect only until leases are enabled', () =
   const idle = () => null;
   const gate = new PeerAdmission({
     host: 'a',
+    clock: null as never,
     start,
     storedIntroduction: known,
     storeIntroduction: idle,
