@@ -99,6 +99,6 @@ export class PeerLinks {
 
   /** The envelope is dropped if the link to `peer` is down. */
   send(peer: string, envelope: dwcp.IEnvelope): void {
-    this.#links.get(peer)?.link.tell({ type: 'send', envelope });
+    this.#links.get(peer)?.send(envelope);
   }
 }

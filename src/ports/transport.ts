@@ -130,6 +130,8 @@ export interface BulkLinkOptions {
   readonly chunkBytes: number;
   /** Without keys, frames carry only a checksum and guest memory is readable on the wire. */
   readonly keys?: BulkKeys | null;
+  /** Called when this side opens a transfer in which it sends. */
+  readonly onSend?: () => void;
 }
 
 /**

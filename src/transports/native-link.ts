@@ -82,6 +82,7 @@ export class NativeBulkLink implements BulkLink {
   readonly peer: string;
   storage?: SharedStorage;
   readonly #engine: NativeEngine;
+  readonly #onSend: BulkLinkOptions['onSend'];
   readonly #transferListeners: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;
   #lastCounters: BulkLinkCounters = NO_LINK_COUNTERS;
@@ -92,8 +93,9 @@ export class NativeBulkLink implements BulkLink {
     transferListeners: Map<number, Listener<EngineEvent>>,
     cache: NativeContentCache | null,
     id: number,
-    { peer }: BulkLinkOptions,
+    { peer, onSend }: BulkLinkOptions,
   ) {
+    this.#onSend = onSend;
     this.#engine = engine;
     this.#transferListeners = transferListeners;
     this.#cache = cache;
@@ -168,6 +170,7 @@ export class NativeBulkLink implements BulkLink {
   }
 
   sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
+    this.#onSend?.();
     const { transferId, epoch, region, profile = 'v3', isZeroCopy = false } = options;
     const key = digestKeyBytes(options.digestKey);
     const handle = this.#requireHandle(
@@ -285,6 +288,7 @@ export class NativeBulkLink implements BulkLink {
   }
 
   sendBytes(options: ByteSendOptions, listener: Listener<ByteSendEvent>): ByteSender {
+    this.#onSend?.();
     const { transferId, epoch, listenPath, windowBytes } = options;
     const mayCompress = !options.isAlreadyEncoded;
     const handle = this.#requireHandle(
@@ -339,6 +343,7 @@ export class NativeBulkLink implements BulkLink {
   }
 
   writePipe(options: PipeOptions): PipeWriter {
+    this.#onSend?.();
     return new NativePipeWriter(this.#openPipe(options, true));
   }
 

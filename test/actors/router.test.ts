@@ -71,11 +71,13 @@ test('a message for a replica with a full mailbox is dropped without blocking th
 
 test("a replica's message is sent while the link is up, and dropped while the link is down", () => {
   const { node, replica, links, link, router } = createFixture();
+  const sent: unknown[] = [];
   const up = {
     type: 'linkUp',
     peer: 'b',
     bulk: {} as never,
     link,
+    send: (envelope: unknown) => void sent.push(envelope),
     peerRestarted: false,
     protocolVersion: 2,
     networkPath: () => null,
@@ -85,10 +87,7 @@ test("a replica's message is sent while the link is up, and dropped while the li
   const error = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'cut');
   router.tell({ type: 'linkDown', peer: 'b', error });
   links.send('b', { raftMessage: {} });
-  assert.deepEqual(
-    link.received.map(({ type }) => type),
-    ['send'],
-  );
+  assert.deepEqual(sent, [{ raftMessage: {} }]);
   assert.deepEqual(
     [replica, node].map(({ received }) => received.map(({ type }) => type)),
     [

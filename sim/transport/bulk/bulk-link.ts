@@ -66,6 +66,7 @@ export class SimBulkLink implements BulkLink {
   readonly #state = new LinkState();
   readonly #host: SimHost;
   readonly #context: LinkContext;
+  readonly #onSend: BulkLinkOptions['onSend'];
   readonly #transferHost: TransferHost;
   #sessions = 0;
   #sharesContent = false;
@@ -81,6 +82,7 @@ export class SimBulkLink implements BulkLink {
   constructor(host: SimHost, options: BulkLinkOptions, context: LinkContext) {
     this.#host = host;
     this.#context = context;
+    this.#onSend = options.onSend;
     this.peer = options.peer;
     this.inbound = new Inbound(host, this.#state);
     this.outbound = new Outbound(host, this.#state, context.encryptionObserver);
@@ -207,7 +209,7 @@ export class SimBulkLink implements BulkLink {
   sendPages(options: PageSendOptions, listener: (event: SendEvent) => void): PageSender {
     const { region } = options;
     assert(region instanceof SimRegion, 'a region of this simulation');
-    this.#mayOpen(this.outbound.senders.length);
+    this.#openSender();
     const sender = new PageSending(this.#transferHost, options, region, listener);
     this.outbound.senders.push(sender);
     return this.#removeOnClose(this.outbound.senders, sender);
@@ -228,7 +230,7 @@ export class SimBulkLink implements BulkLink {
   }
 
   sendBytes(options: ByteSendOptions, listener: (event: ByteSendEvent) => void): ByteSender {
-    this.#mayOpen(this.outbound.senders.length);
+    this.#openSender();
     const { listenPath } = options;
     assert(typeof listenPath === 'string', 'simulated connections have no descriptors');
     const stop = (): void => this.#context.sockets.unlisten(listenPath);
@@ -261,7 +263,7 @@ export class SimBulkLink implements BulkLink {
   }
 
   writePipe(options: PipeOptions): PipeWriter {
-    this.#mayOpen(this.outbound.senders.length);
+    this.#openSender();
     const [local, engines] = this.#context.sockets.pair('agent', 'agent');
     const host = this.#transferHost;
     const sender = new ByteSending(host, nameOf(options), failureForwarder(options), () => {});
@@ -309,6 +311,11 @@ export class SimBulkLink implements BulkLink {
   #acked(stream: number, tuning: number): void {
     if (tuning !== this.#transferHost.tuning || this.#effective.has(stream)) return;
     this.#effective.set(stream, this.#host.world.nowUs - this.#tunedUs);
+  }
+
+  #openSender(): void {
+    this.#mayOpen(this.outbound.senders.length);
+    this.#onSend?.();
   }
 
   #mayOpen(open: number): void {

@@ -83,8 +83,9 @@ export class LinkCodecSelector {
   }
 
   onSample({ atUs, bytesPerSec }: PathSample, context: LinkContext): void {
+    const before = this.#networkRate.bytesPerSec;
     this.#networkRate.onSample(bytesPerSec, atUs);
-    this.#onRateUpdated(context);
+    if (this.#networkRate.bytesPerSec !== before) this.#onRateUpdated(context);
   }
 
   /** The streams may use another network from now on. */

@@ -21,10 +21,10 @@ import {
 } from '../../protocols/link/handshake.ts';
 import { type NetworkPath, parseNetworkOffer } from '../../protocols/link/network-path.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
+import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { isDiallable } from '../../util/input/address.ts';
-import type { Terminated } from '../host/system.ts';
+import type { ActorRef, Terminated } from '../host/system.ts';
 import { refuseIfNameTaken } from './address-announcer.ts';
 import { CONTENT_CACHE_FEATURE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
@@ -42,11 +42,17 @@ import { LinkModeController } from './modes.ts';
 import type { PeerOptions } from './options.ts';
 import { LinkReportQueue } from './report-queue.ts';
 import { ReusableBulkLink } from './reusable-bulk-link.ts';
-import { LinkSession } from './session.ts';
+import { type EstablishedSession, LinkSession } from './session.ts';
 import { type NetworkOffers, type SessionEnd, StreamRouting } from './stream-routing.ts';
 import { LinkStreams } from './streams.ts';
 
-const LIVENESS_CHECK_INTERVAL_US = 1_000_000;
+/**
+ * An idle link has no other timer than its tick, because wake-ups are most of an idle agent's work.
+ * The dialling host pings on each tick, which shows both hosts that the other is alive.
+ */
+const TICK_US = 2_000_000;
+/** While the pings suggest another mode, which takes ten samples to choose. */
+const FAST_TICK_US = 1_000_000;
 /**
  * How often the number of parallel data streams is adjusted. The interval is short so that even a
  * transfer of a few seconds can gain streams.
@@ -105,7 +111,6 @@ export class Link {
   }
 
   start(context: LinkContext): void {
-    context.setTimer('tick', context.nowUs() + LIVENESS_CHECK_INTERVAL_US, { type: 'tick' });
     if (this.#isDialler) this.#dial(context);
     // Not at once, because this link may have been made for a connection that is in its mailbox.
     else if (this.#makesCalls) context.setTimer('dial', context.nowUs(), { type: 'dial' });
@@ -124,10 +129,6 @@ export class Link {
 
   receive(message: LinkMessage, context: LinkContext): void {
     switch (message.type) {
-      case 'send':
-        if (this.#session?.isUp !== true || this.#endSessionIfRefused(this.#session, context))
-          return;
-        return this.#send(this.#session, message.envelope, context);
       case 'probe':
         if (this.#session?.isUp !== true) return;
         this.#session.nextFrameCallbacks.push(message.onPeerResponse);
@@ -147,6 +148,8 @@ export class Link {
         return this.#modeController.setPolicy(message.policy, context);
       case 'willSend':
         return this.#modeController.codecSelector.probeBeforeTransfer(message.bytes, context);
+      case 'sending':
+        return this.#expectTraffic(context);
       case 'pollProbe':
         return this.#modeController.codecSelector.pollBandwidthProbe(context);
       case 'mode':
@@ -170,7 +173,8 @@ export class Link {
       case 'joined':
         if (message.session !== this.#session?.number) return;
         this.#session.established?.streams.onStreamJoined(message.lane, message.stream, context);
-        this.#session.hadStream = true;
+        this.#session.hasStream = true;
+        context.cancelTimer('poll');
         this.#markLinkUp(this.#session, context);
         return this.#checkPackets(context);
       case 'checkPackets':
@@ -268,6 +272,7 @@ export class Link {
       // Close the channel rather than drop a frame from the middle of an ordered stream.
       if (tell(event) === 'full') channel.close();
     });
+    this.#scheduleTick(session, context);
     this.#performHandshakeEffects(session, handshake.step({ type: 'start' }), context);
   }
 
@@ -305,7 +310,9 @@ export class Link {
     const { control } = agreement.peerAddresses;
     if (isDiallable(control))
       context.effect(() => links.onAddressAnnounced?.(peer.id, control, true));
-    const bulk = this.#bulk.openOrReuseForSession(session.channel, agreement);
+    const bulk = this.#bulk.openOrReuseForSession(session.channel, agreement, () => {
+      if (this.#session?.established?.streams.isIdle) context.self.tell({ type: 'sending' });
+    });
     if (agreement.features.includes(CONTENT_CACHE_FEATURE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
     const { number } = session;
@@ -322,7 +329,6 @@ export class Link {
     );
     session.established = { agreement, bulk, streams, routing };
     this.#routeStreams(session, { own: session.firstOffer, peer: agreement.peerNetwork }, context);
-    this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
     this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
   }
@@ -338,11 +344,10 @@ export class Link {
   #routeStreams(session: LinkSession, offers: Partial<NetworkOffers>, context: LinkContext): void {
     const path = session.established?.routing.update(offers, context) ?? null;
     if (path === null) return;
-    session.hadStream = false;
     this.#modeController.codecSelector.forgetRate();
     // The check also brings the link up, which need not wait for streams that cannot come.
     const waitUs = path.type === 'none' && !path.mayPass ? 0 : NO_STREAM_TIMEOUT_US;
-    this.#scheduleStreamCheck(context.nowUs() + waitUs, session, context);
+    this.#awaitStream(waitUs, session, context);
   }
 
   #onStreamJoin(join: StreamJoin, context: LinkContext): void {
@@ -357,26 +362,19 @@ export class Link {
       this.#fail(linkLostError(this.#peer, `${termination.path} crashed`), context);
   }
 
-  #scheduleStreamCheck(atUs: number, session: LinkSession, context: LinkContext): void {
+  #awaitStream(waitUs: number, session: LinkSession, context: LinkContext): void {
+    session.hasStream = false;
+    const atUs = context.nowUs() + waitUs;
     context.setTimer('poll', atUs, { type: 'pollStreams', session: session.number });
   }
 
-  /**
-   * Periodically checks that the connected peer has at least one bulk data stream, and reports a
-   * problem if not. The usual cause is a firewall that blocks the bulk port.
-   */
+  /** The usual cause is a firewall that blocks the bulk port. */
   #reportIfNoBulkStream(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
-    this.#scheduleStreamCheck(
-      nextAlignedTickUs(context.nowUs(), NO_STREAM_TIMEOUT_US),
-      session,
-      context,
-    );
     const { streams, bulk, routing } = session.established;
-    // A stream that was lost since the last check gets until the next one to reconnect.
-    const { hadStream } = session;
-    session.hadStream = bulk.counters().streams > 0;
-    if (streams.path?.type !== 'none' && (hadStream || session.hadStream)) return;
+    session.hasStream = streams.path?.type !== 'none' && bulk.counters().streams > 0;
+    if (session.hasStream) return;
+    this.#awaitStream(NO_STREAM_TIMEOUT_US, session, context);
     if (!this.#options.links.needsBulkStream) this.#markLinkUp(session, context);
     if (this.#session !== session) return;
     this.#reportQueue.reportStreamProblem(routing.whyNoStream(), context);
@@ -400,8 +398,9 @@ export class Link {
     const { peerRestarted, version: protocolVersion } = agreement;
     const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted };
     const networkPath = (): NetworkPath | null => streams.path;
+    const send = (envelope: dwcp.IEnvelope): void => this.#sendForActor(envelope, context.self);
     this.#reportQueue.tell(
-      { type: 'linkUp', ...linkUpFields, protocolVersion, networkPath },
+      { type: 'linkUp', ...linkUpFields, protocolVersion, networkPath, send },
       context,
     );
     const earlyEnvelopes = session.earlyEnvelopes;
@@ -478,41 +477,73 @@ export class Link {
     if (!session.send(envelope)) this.#fail(peerNotReadingError(this.#peer), context);
   }
 
+  /** Runs in the sender's turn, which saves each message a turn of this actor. */
+  #sendForActor(envelope: dwcp.IEnvelope, self: ActorRef<LinkMessage>): void {
+    const session = this.#session;
+    if (session?.isUp !== true || session.hasLostEnvelope) return;
+    if (this.#handshakeFactory.checkPeerRefusal() === null && session.send(envelope)) return;
+    session.hasLostEnvelope = true;
+    self.tell({ type: 'tick' });
+  }
+
+  // ---- periodic work ----------------------------------------------------------------------------
+
   #tick(context: LinkContext): void {
-    const nowUs = context.nowUs();
-    context.setTimer('tick', nextAlignedTickUs(nowUs, LIVENESS_CHECK_INTERVAL_US), {
-      type: 'tick',
-    });
     const session = this.#session;
     if (session === null) return;
+    if (session.established !== null && this.#endSessionIfRefused(session, context)) return;
+    if (session.hasLostEnvelope) return this.#fail(peerNotReadingError(this.#peer), context);
     const { silenceTimeoutMs } = this.#modeController.settings;
-    if (nowUs - session.lastContactUs >= silenceTimeoutMs * 1000) {
+    if (context.nowUs() - session.lastContactUs >= silenceTimeoutMs * 1000)
       return this.#fail(silenceError(this.#peer, silenceTimeoutMs / 1e3), context);
-    }
-    if (session.established === null || this.#endSessionIfRefused(session, context)) return;
-    if (session.isPingDue(nowUs) && !session.ping(nowUs))
+    if (session.established !== null) this.#checkSession(session, session.established, context);
+    this.#scheduleTick(session, context);
+  }
+
+  #checkSession(
+    session: LinkSession,
+    { bulk, streams }: EstablishedSession,
+    context: LinkContext,
+  ): void {
+    if (session.hasStream && bulk.counters().streams === 0)
+      this.#awaitStream(NO_STREAM_TIMEOUT_US, session, context);
+    if (streams.isIdle) this.#measure(context);
+    if (this.#isDialler && !session.ping(context.nowUs()))
       return this.#fail(peerNotReadingError(this.#peer), context);
-    this.#reviewMigrationNetwork(session, context);
+    if (this.#session === session) this.#reviewMigrationNetwork(session, context);
+  }
+
+  #scheduleTick(session: LinkSession, context: LinkContext): void {
+    if (this.#session !== session) return;
+    const { isModeInDoubt, settings } = this.#modeController;
+    const periodUs = this.#isDialler && isModeInDoubt ? FAST_TICK_US : TICK_US;
+    const silentAtUs = session.lastContactUs + settings.silenceTimeoutMs * 1000;
+    const atUs = Math.min(firstAlignedTickUs(context.nowUs(), periodUs), silentAtUs);
+    context.setTimer('tick', atUs, { type: 'tick' });
+  }
+
+  #expectTraffic(context: LinkContext): void {
+    const streams = this.#session?.established?.streams;
+    if (streams?.isIdle !== true) return;
+    streams.expectTraffic(context.nowUs());
+    this.#measure(context);
+  }
+
+  /** Each measurement repeats itself for as long as the streams are busy. */
+  #measure(context: LinkContext): void {
+    this.#tuneStreams(context);
+    this.#modeController.receive('sample', context);
   }
 
   #tuneStreams(context: LinkContext): void {
     const session = this.#session;
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
-    const laneRequests = streams.tuneStreamCount(context);
-    this.#scheduleStreamTuning(
-      context,
-      streams.isIdle ? LIVENESS_CHECK_INTERVAL_US : STREAM_TUNING_INTERVAL_US,
-    );
-    for (const laneRequest of laneRequests) {
-      this.#send(session, { from: 'link', to: 'link', linkLaneWish: laneRequest }, context);
-    }
-  }
-
-  #scheduleStreamTuning(context: LinkContext, periodUs: number): void {
-    context.setTimer('climb', nextAlignedTickUs(context.nowUs(), periodUs), {
-      type: 'tuneStreams',
-    });
+    for (const linkLaneWish of streams.tuneStreamCount(context))
+      this.#send(session, { from: 'link', to: 'link', linkLaneWish }, context);
+    if (streams.isIdle) return;
+    const atUs = nextAlignedTickUs(context.nowUs(), STREAM_TUNING_INTERVAL_US);
+    context.setTimer('climb', atUs, { type: 'tuneStreams' });
   }
 
   // ---- ending a session -------------------------------------------------------------------------

@@ -34,6 +34,8 @@ export type LinkMessage =
   | { readonly type: 'streamTrouble'; readonly session: number; readonly error: DwcpError }
   | { readonly type: 'streamGone'; readonly session: number; readonly gone: Terminated }
   | { readonly type: 'tick' }
+  /** A transfer has been opened on an idle link. */
+  | { readonly type: 'sending' }
   | { readonly type: 'pollStreams'; readonly session: number }
   | { readonly type: 'tuneStreams' }
   | { readonly type: 'pollProbe' }

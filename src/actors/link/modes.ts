@@ -21,7 +21,6 @@ import {
   type ModeSwitchStep,
 } from '../../protocols/link/mode-switch.ts';
 import { PathMeter, type PathSample } from '../../protocols/link/path-meter.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { LinkCodecSelector } from './link-codec.ts';
 import type { LinkContext } from './messages.ts';
@@ -48,11 +47,11 @@ interface MeasuredConnection {
 
 /** How often a busy link is measured. Choosing its mode takes ten samples, so under 2 s. */
 const BUSY_SAMPLE_INTERVAL_US = 150_000;
-const IDLE_SAMPLE_INTERVAL_US = 1_000_000;
 const MODE_SWITCH_TIMEOUT_US = 10_000_000;
 /** How often, and for how long, to check that all streams have adopted a new link mode. */
 const MODE_ADOPTION_POLL_INTERVAL_US = 20_000;
 const MODE_ADOPTION_POLL_TIMEOUT_US = 10_000_000;
+const IDLE_ADOPTION_POLL_INTERVAL_US = 1_000_000;
 /** Report how long a mode change stalled the data after this delay, even if streams are idle. */
 const SWITCH_STALL_REPORT_DELAY_US = 1_000_000;
 const INITIAL_AUTO_MODE: LinkMode = 'datacenter';
@@ -96,6 +95,11 @@ export class LinkModeController {
     return this.#settings;
   }
 
+  /** Whether more samples may soon change the mode. */
+  get isModeInDoubt(): boolean {
+    return this.#policy === 'auto' && this.#classifier.isInDoubt(this.#modeSwitch.mode);
+  }
+
   setLimit(limit: LinkBandwidthLimit): void {
     this.#limitBytesPerSec = limit.bytesPerSec;
     this.codecSelector.set({ limitBytesPerSec: limit.configuredBytesPerSec ?? 0 });
@@ -115,10 +119,6 @@ export class LinkModeController {
     this.#meter.reset();
     this.#classifier.forget();
     if (!this.#options.isDialler) this.#sendModeViewIfChanged(context);
-    context.setTimer('mode', context.nowUs() + BUSY_SAMPLE_INTERVAL_US, {
-      type: 'mode',
-      what: 'sample',
-    });
   }
 
   end(context: LinkContext): void {
@@ -176,7 +176,8 @@ export class LinkModeController {
 
   // ---- measuring the network path ---------------------------------------------------------------
 
-  #sampleNetworkPath({ bulk, takeRttSampleUs }: MeasuredConnection, context: LinkContext): void {
+  #sampleNetworkPath(connection: MeasuredConnection, context: LinkContext): void {
+    const { bulk, streams, takeRttSampleUs } = connection;
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
     const limitBytesPerSec = this.#limitBytesPerSec;
@@ -186,13 +187,8 @@ export class LinkModeController {
       pingRttUs: takeRttSampleUs(),
       limitBytesPerSec,
     });
-    // On a slow path, even busy streams may go a whole interval without an acknowledgement.
-    const isIdle =
-      sample !== null && sample.bytesPerSec.lowerBound === null && sample.lossShare === null;
-    const nextSampleAtUs = isIdle
-      ? nextAlignedTickUs(nowUs, IDLE_SAMPLE_INTERVAL_US)
-      : nowUs + BUSY_SAMPLE_INTERVAL_US;
-    context.setTimer('mode', nextSampleAtUs, { type: 'mode', what: 'sample' });
+    if (!streams.isIdle)
+      context.setTimer('mode', nowUs + BUSY_SAMPLE_INTERVAL_US, { type: 'mode', what: 'sample' });
     if (sample === null) return;
     this.#classifier.add(sample);
     this.#tuneChunks(bulk, sample);
@@ -342,7 +338,7 @@ export class LinkModeController {
       // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
       context.setTimer(
         'mode-poll',
-        nowUs + (isIdle ? IDLE_SAMPLE_INTERVAL_US : MODE_ADOPTION_POLL_INTERVAL_US),
+        nowUs + (isIdle ? IDLE_ADOPTION_POLL_INTERVAL_US : MODE_ADOPTION_POLL_INTERVAL_US),
         {
           type: 'mode',
           what: 'poll',

@@ -10,6 +10,9 @@ import type { NetworkPath } from '../../protocols/link/network-path.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
+/** Writes to the connection at once. The envelope is lost while the link is down. */
+export type SendEnvelope = (envelope: dwcp.IEnvelope) => void;
+
 /**
  * A report from a link to the node actor. If that actor's mailbox is full, the link queues its
  * reports, and drops the connection if too many pile up.
@@ -20,6 +23,7 @@ export type LinkReport =
       readonly peer: string;
       readonly bulk: BulkLink;
       readonly link: ActorRef<LinkCommand>;
+      readonly send: SendEnvelope;
       /** True when the peer's process changed since the last link, so its volatile state is gone. */
       readonly peerRestarted: boolean;
       readonly protocolVersion: number;
@@ -44,7 +48,6 @@ export type LinkReport =
  * A command from any actor to a link. It is lost if the link's mailbox is full or the link is down.
  */
 export type LinkCommand =
-  | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
   | ({ readonly type: 'setMaxBandwidth' } & LinkBandwidthLimit)
   /**
    * Pings the peer. `onPeerResponse` runs when the next frame arrives, or never if the link drops first.

@@ -25,10 +25,14 @@ export class ReusableBulkLink {
   }
 
   /** Returns the bulk link for a new session, with that session's keys. */
-  openOrReuseForSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
+  openOrReuseForSession(
+    { secret }: ControlChannel,
+    agreement: LinkAgreement,
+    onSend: () => void,
+  ): BulkLink {
     const { nodeId, rdma = null } = this.#linksOptions;
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
-    const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
+    const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement, onSend);
     if (keys !== null) wipeSecrets(keys);
     const { policy, fallbackReason } = negotiatedRdmaSettings(rdma, this.#peer, agreement);
     bulk.setRdma(policy, fallbackReason, policy !== 'off');
@@ -52,11 +56,15 @@ export class ReusableBulkLink {
     return current.bulk.setKeys(keys) ? current.bulk : null;
   }
 
-  #open(keys: BulkKeys | null, { peerIncarnation, version }: LinkAgreement): BulkLink {
+  #open(
+    keys: BulkKeys | null,
+    { peerIncarnation, version }: LinkAgreement,
+    onSend: () => void,
+  ): BulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
-    const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys });
+    const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys, onSend });
     bulk.setMaxBandwidth(this.#maxBytesPerSec);
     this.#modeController.prepare(bulk, version);
     this.#current = { bulk, peerIncarnation };

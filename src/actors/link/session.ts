@@ -17,9 +17,6 @@ export interface EstablishedSession {
   readonly routing: StreamRouting;
 }
 
-const INITIAL_FAST_PING_COUNT = 15;
-const IDLE_PING_INTERVAL_US = 1_500_000;
-
 export class LinkSession {
   readonly number: number;
   readonly channel: ControlChannel;
@@ -30,9 +27,11 @@ export class LinkSession {
   /** The link has been reported as up. */
   isUp = false;
   /** A bulk stream was connected at the last check, or has joined since. */
-  hadStream = false;
+  hasStream = false;
   /** Messages that the peer sent before the link was up here. They are delivered then. */
   earlyEnvelopes: dwcp.Envelope[] = [];
+  /** Nothing may follow the gap, so the session must end. */
+  hasLostEnvelope = false;
   lastContactUs: number;
   /**
    * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
@@ -40,7 +39,6 @@ export class LinkSession {
   readonly nextFrameCallbacks: (() => void)[] = [];
   #pendingRttSampleUs: number | null = null;
   #lastPingAtUs = 0;
-  #sentPingCount = 0;
 
   constructor(
     number: number,
@@ -58,21 +56,11 @@ export class LinkSession {
    * Returns false if the send buffer is full. The peer is not reading, so the link counts as lost.
    */
   send(envelope: dwcp.IEnvelope): boolean {
+    if (this.hasLostEnvelope) return false;
     return this.channel.send(dwcp.Envelope.encode(envelope).finish()) !== 'full';
   }
 
-  /**
-   * Whether to ping the peer on this one-second tick. An idle link pings on every other tick,
-   * except at the start, when round-trip samples are needed to choose the link's tuning.
-   */
-  isPingDue(nowUs: number): boolean {
-    const mayPingSlowly =
-      this.#sentPingCount >= INITIAL_FAST_PING_COUNT && this.established?.streams.isIdle === true;
-    return !mayPingSlowly || nowUs - this.#lastPingAtUs >= IDLE_PING_INTERVAL_US;
-  }
-
   ping(nowUs: number): boolean {
-    this.#sentPingCount += 1;
     this.#lastPingAtUs = nowUs;
     return this.send({ from: 'link', to: 'link', linkPing: { token: nowUs } });
   }

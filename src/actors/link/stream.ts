@@ -16,7 +16,6 @@ import {
   NONCE_BYTES,
   verifyJoinAccept,
 } from '../../protocols/link/stream-join.ts';
-import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
@@ -52,14 +51,10 @@ export type StreamMessage =
   | { readonly type: 'dial' }
   | { readonly type: 'event'; readonly attempt: number; readonly event: BulkStreamEvent }
   | { readonly type: 'joinTimeout' }
-  | { readonly type: 'sample' };
+  /** The link does not list the stream, which may have been lost without an event. */
+  | { readonly type: 'check' };
 
 const JOIN_TIMEOUT_US = 5_000_000;
-/**
- * How often to ask the kernel whether the connection still exists. A lost stream normally raises an
- * event, so this only catches losses that were not signalled.
- */
-const HEALTH_CHECK_INTERVAL_US = 5_000_000;
 /** A small mailbox is enough: a connection reports little more than its handshake and its close. */
 const MAILBOX_LIMIT = 16;
 
@@ -105,8 +100,8 @@ class DialledStream {
         this.#retry(context, joinTimeoutError(address));
         return;
       }
-      case 'sample':
-        if (!checkAliveAndReschedule(this.#stream, context)) this.#retry(context);
+      case 'check':
+        if (this.#hasJoined && this.#stream?.info() === null) this.#retry(context);
         return;
     }
   }
@@ -148,7 +143,6 @@ class DialledStream {
         this.#consecutiveFailures = 0;
         stream.attach(link);
         context.cancelTimer('join');
-        context.setTimer('sample', context.nowUs() + HEALTH_CHECK_INTERVAL_US, { type: 'sample' });
         context.effect(() => onJoined(stream.id));
         return;
       }
@@ -167,7 +161,6 @@ class DialledStream {
     this.#hasJoined = false;
     this.#dialAttemptNumber += 1;
     context.cancelTimer('join');
-    context.cancelTimer('sample');
     const atUs = context.nowUs() + backoffUs(this.#consecutiveFailures, this.#options.random);
     this.#consecutiveFailures += 1;
     context.setTimer('dial', atUs, { type: 'dial' });
@@ -193,14 +186,13 @@ export function acceptedStreamActor(
       inbox.setEventHandler(context.listener((event) => ({ type: 'event', attempt: 0, event })));
       inbox.stream.setCongestionControl(options.congestionControl);
       inbox.stream.attach(link);
-      context.setTimer('sample', context.nowUs() + HEALTH_CHECK_INTERVAL_US, { type: 'sample' });
       context.effect(() => onJoined(inbox.stream.id));
       return inbox.stream;
     },
     behavior: (stream, message, context) => {
       const isLost = message.type === 'event' && message.event.type === 'closed';
       if (message.type === 'event') onStreamLost(message.event, true, options, context);
-      const isAlive = message.type !== 'sample' || checkAliveAndReschedule(stream, context);
+      const isAlive = message.type !== 'check' || stream.info() !== null;
       if (isLost || !isAlive) context.stop(context.self);
       return stream;
     },
@@ -219,19 +211,6 @@ function onStreamLost(
   // If the peer closed the stream, it did so on purpose and logs the reason itself.
   if (error.errno === 'ECONNRESET') return;
   context.effect(() => options.onLost(error));
-}
-
-/** Checks that the stream's connection still exists, and if so schedules the next check. */
-function checkAliveAndReschedule(
-  stream: BulkStream | null,
-  context: ActorContext<StreamMessage>,
-): boolean {
-  const info = stream?.info() ?? null;
-  if (info === null) return false;
-  context.setTimer('sample', nextAlignedTickUs(context.nowUs(), HEALTH_CHECK_INTERVAL_US), {
-    type: 'sample',
-  });
-  return true;
 }
 
 function joinTimeoutError({ host, port }: HostPort): DwcpError {

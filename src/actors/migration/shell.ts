@@ -19,7 +19,7 @@ import type { FrozenCopyOutcome } from '../../protocols/ownership/claim.ts';
 import { assert, unreachable } from '../../util/assert.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
-import type { LinkCommand } from '../link/reports.ts';
+import type { LinkCommand, SendEnvelope } from '../link/reports.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import type { LinkShares } from './link-shares.ts';
 import { encodeRecordValue } from './records.ts';
@@ -67,6 +67,7 @@ export type SessionLinkEvent =
 
 export interface SessionLink {
   readonly link: ActorRef<LinkCommand>;
+  readonly send: SendEnvelope;
   readonly bulk: BulkLink;
   readonly shares: LinkShares;
 }
@@ -212,7 +213,7 @@ export class MigrationEffectRunner<M> {
    * its mailbox is full; the migration's state machines then retry or time out.
    */
   sendEnvelope(envelope: dwcp.IEnvelope): void {
-    this.link?.link.tell({ type: 'send', envelope });
+    this.link?.send(envelope);
   }
 }
 

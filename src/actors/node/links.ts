@@ -23,8 +23,8 @@ export class LinkTable {
   }
 
   onLinkUp(report: LinkReport & { type: 'linkUp' }): SessionLink {
-    const { peer, bulk, link, peerRestarted } = report;
-    const entry = { link, bulk, shares: new LinkShares(bulk) };
+    const { peer, bulk, link, send, peerRestarted } = report;
+    const entry = { link, send, bulk, shares: new LinkShares(bulk) };
     this.#links.set(peer, entry);
     this.#view.links.set(peer, bulk);
     this.#view.networkPathByPeer.set(peer, report.networkPath);
@@ -49,7 +49,7 @@ export class LinkTable {
 
   /** The envelope is dropped while the peer is disconnected. */
   send(peer: string, envelope: dwcp.IEnvelope): void {
-    this.#links.get(peer)?.link.tell({ type: 'send', envelope });
+    this.#links.get(peer)?.send(envelope);
   }
 
   /**

@@ -22,11 +22,15 @@ export class LaneMeter {
   #lastAckedBytesByStream: ReadonlyMap<number, number> = new Map();
   #lastIdlePulls = 0;
   #lastSampleAtUs: number;
-  #lastTrafficUs: number;
+  #lastTrafficUs = -Infinity;
   readonly #connectingSinceUsByLane = new Map<number, number>();
 
   constructor(nowUs: number) {
     this.#lastSampleAtUs = nowUs;
+  }
+
+  /** Counts the link as busy, as if it had just carried data. */
+  expectTraffic(nowUs: number): void {
     this.#lastTrafficUs = nowUs;
   }
 

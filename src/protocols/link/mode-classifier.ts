@@ -60,16 +60,21 @@ export class ModeClassifier {
   }
 
   add(sample: PathSample): void {
-    const hasMeasurement = [sample.rttUs, sample.bytesPerSec].some(
-      ({ lowerBound, upperBound }) => lowerBound !== null || upperBound !== null,
-    );
-    if (!hasMeasurement) return;
-    const oldestValidUs = sample.atUs - SAMPLE_AGE_MAX_US;
-    this.#recentSamples = [
-      ...this.#recentSamples.filter(({ atUs }) => atUs >= oldestValidUs),
-      sample,
-    ];
-    this.#recentSamples = this.#recentSamples.slice(-this.#thresholds.samples);
+    const { atUs, rttUs, bytesPerSec } = sample;
+    const samples = this.#recentSamples;
+    if (isKnown(rttUs) || isKnown(bytesPerSec)) samples.push(sample);
+    while (
+      samples.length > this.#thresholds.samples ||
+      (samples[0]?.atUs ?? atUs) < atUs - SAMPLE_AGE_MAX_US
+    )
+      samples.shift();
+  }
+
+  /** Whether there is no sample, or the latest suggests another mode. */
+  isInDoubt(current: LinkMode): boolean {
+    const latest = this.#recentSamples.at(-1);
+    if (latest === undefined) return true;
+    return (classifyPath(latest, current, this.#thresholds) ?? current) !== current;
   }
 
   forget(): void {
@@ -96,15 +101,16 @@ export class ModeClassifier {
   /** Returns null while the samples are too few or disagree. */
   verdict(current: LinkMode): ModeVerdict | null {
     if (this.#recentSamples.length < this.#thresholds.samples) return null;
-    const estimate = this.estimate();
-    const mode = classifyPath(estimate, current, this.#thresholds);
-    if (mode === null) return null;
     const votes = this.#recentSamples.map((sample) =>
       classifyPath(sample, current, this.#thresholds),
     );
     const conclusiveVotes = votes.filter((vote) => vote !== null);
+    if (conclusiveVotes.length === 0) return null;
+    const estimate = this.estimate();
+    const mode = classifyPath(estimate, current, this.#thresholds);
+    if (mode === null) return null;
     const confidence =
-      conclusiveVotes.filter((vote) => vote === mode).length / (conclusiveVotes.length || 1);
+      conclusiveVotes.filter((vote) => vote === mode).length / conclusiveVotes.length;
     if (confidence < this.#thresholds.confidence) return null;
     let sameModeStartIndex = votes.length - 1;
     while (sameModeStartIndex > 0 && votes[sameModeStartIndex - 1] === mode)
@@ -150,6 +156,10 @@ function withHysteresis(current: LinkMode, thresholds: ModeThresholds): ModeThre
     farUs: farUs * (current === 'internet' ? lowerFactor : raiseFactor),
     wideBytesPerSec: wideBytesPerSec * (current === 'internet' ? raiseFactor : lowerFactor),
   };
+}
+
+function isKnown({ lowerBound, upperBound }: MeasurementBounds): boolean {
+  return lowerBound !== null || upperBound !== null;
 }
 
 function describeEstimate({ rttUs, bytesPerSec }: PathEstimate): string {

@@ -68,10 +68,7 @@ onWorld('the stream count stays between 1 and 64 whatever the peer requests', (w
   world.until(() => streamsOf(a) === 4 && streamsOf(b) === 4);
   const requestLaneChange = (laneRequest: dwcp.ILinkLaneWish): void => {
     for (let count = 0; count < 100; count += 1)
-      ups(b)[0]?.link.tell({
-        type: 'send',
-        envelope: { from: 'link', to: 'link', linkLaneWish: laneRequest },
-      });
+      ups(b)[0]?.send({ from: 'link', to: 'link', linkLaneWish: laneRequest });
     world.run(0.05 * SECOND_US);
   };
   requestLaneChange({ add: true });
@@ -86,7 +83,7 @@ onWorld('a link with a fixed stream count ignores a peer that requests another s
   const [a, b] = [world.start('a', ['b']), world.start('b', ['a'])];
   world.until(() => streamsOf(a) === 3 && streamsOf(b) === 3);
   const envelope = { from: 'link', to: 'link', linkLaneWish: { add: true } };
-  ups(b)[0]?.link.tell({ type: 'send', envelope });
+  ups(b)[0]?.send(envelope);
   world.run(SECOND_US);
   assert.equal(streamsOf(a), 3);
 });

@@ -55,7 +55,8 @@ onWorld('a fast link sends raw pages until a transfer shows that it has become s
     const ackedBytes = idle.ackedBytes + 118 * passedUs;
     return { ...idle, ackedBytes, busyUs: passedUs * idle.streams };
   };
-  world.run(3 * SECOND_US);
+  bulk.writePipe({ transferId: 1, epoch: 1, windowBytes: 2 ** 16, onFailure: () => {} });
+  world.run(SECOND_US);
   assert.deepEqual([after(WILL_SEND), probes.length], [GIGABIT, 1]);
 });
 

@@ -116,13 +116,31 @@ onWorld(
     const [a, b] = startBoth(world);
     world.run(2 * SECOND_US);
     world.network.loads.set('b', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
+    const pipe = { transferId: 1, epoch: 1, windowBytes: 2 ** 16, onFailure: () => {} };
+    ups(b)[0]?.bulk.writePipe(pipe);
     const sinceUs = world.nowUs;
     world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-    assert.ok(world.nowUs - sinceUs < 2.5 * SECOND_US, 'it looks once a second until it is busy');
+    assert.ok(world.nowUs - sinceUs < 1.5 * SECOND_US, 'opening the transfer wakes the link');
     const change = statusOf(a)?.change;
     assert.match(change?.reason ?? '', /measured by the peer/);
   },
 );
+
+onWorld('a link notices a load on a transfer that has long been quiet', (world) => {
+  const [a, b] = startBoth(world);
+  world.run(10 * SECOND_US);
+  world.network.loads.set('b', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
+  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'), 3.5 * SECOND_US);
+});
+
+onWorld('an idle link costs a ping, a pong and a tick on each host every two seconds', (world) => {
+  const nodes = startBoth(world);
+  const handled = () => nodes.reduce((sum, { host }) => sum + host.counters().messages, 0);
+  world.run(5 * SECOND_US);
+  const before = handled();
+  world.run(60 * SECOND_US);
+  assert.equal(handled() - before, 4 * 30);
+});
 
 onWorld('a forced link mode survives a restart of the peer, which adopts it again', (world) => {
   const [a] = startBoth(world);

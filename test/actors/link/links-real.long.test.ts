@@ -111,8 +111,8 @@ test("two nodes connect over TLS and native streams, exchange messages, and dete
     seen,
   });
   for (let count = 0; count < 10; count += 1) {
-    lastUp(a)?.link.tell({ type: 'send', envelope: { from: `a${count}`, to: 'node' } });
-    lastUp(b)?.link.tell({ type: 'send', envelope: { from: `b${count}`, to: 'node' } });
+    lastUp(a)?.send({ from: `a${count}`, to: 'node' });
+    lastUp(b)?.send({ from: `b${count}`, to: 'node' });
   }
   await until(() => a.reports.length === 11 && b.reports.length === 11, 'all messages arrive', {
     seen,

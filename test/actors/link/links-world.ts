@@ -163,8 +163,9 @@ export function streamsOf(node: TestNode): number {
 }
 
 export function send(node: TestNode, from: string): void {
-  const link = ups(node).at(-1)?.link as ActorRef<unknown> | undefined;
-  assert.equal(link?.tell({ type: 'send', envelope: { from, to: 'node' } }), 'accepted');
+  const up = ups(node).at(-1);
+  assert.ok(up);
+  up.send({ from, to: 'node' });
 }
 
 export function received(node: TestNode): (string | null | undefined)[] {

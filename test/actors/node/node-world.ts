@@ -107,21 +107,19 @@ export function connect(
       name: `wire-${peer}-${Math.random().toString(16).slice(2)}`,
       mailboxLimit: 1000,
       initialState: () => null,
-      behavior: (state, message) => {
-        if (!isUp || message.type !== 'send') return state;
-        const bytes = dwcp.Envelope.encode(message.envelope as dwcp.Envelope).finish();
-        const envelope = dwcp.Envelope.decode(bytes);
-        if (![...dropped].some((type) => type in message.envelope)) {
-          to.actor.tell({ type: 'envelope', peer: self, envelope });
-        }
-        return state;
-      },
+      behavior: (state) => state,
     });
+    const send = (sent: dwcp.IEnvelope): void => {
+      if (!isUp || [...dropped].some((type) => type in sent)) return;
+      const envelope = dwcp.Envelope.decode(dwcp.Envelope.encode(sent).finish());
+      to.actor.tell({ type: 'envelope', peer: self, envelope });
+    };
     from.actor.tell({
       type: 'linkUp',
       peer,
       bulk: BULK,
       link,
+      send,
       peerRestarted: true,
       protocolVersion: 2,
       networkPath: () => null,

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
-import type { LinkCommand } from '../../../src/actors/link/reports.ts';
 import { type DwcpError, defineActor } from '../../../src/index.ts';
 import { QUEUE_LENGTH_MAX } from '../../../src/protocols/messaging/types.ts';
 import { probe } from '../../conformance/embedder/probe-actor.ts';
@@ -127,29 +126,25 @@ test('the numbers of pending asks and of timers are limited', async (context) =>
   );
 });
 
-test("messages to a remote actor wait while the link's mailbox is full, and are then sent in order", async (context) => {
+test('messages to a remote actor wait for the link, and are then sent in order', async (context) => {
   const { actor, router } = startHost(context, []);
   const sent: number[] = [];
-  let isFull = true;
-  const tell = (command: LinkCommand) => {
-    if (isFull || command.type !== 'send') return 'full' as const;
-    for (const piece of dwcp.ActorFrame.decode(command.envelope.body as Uint8Array).pieces) {
+  const send = ({ body }: dwcp.IEnvelope) => {
+    for (const piece of dwcp.ActorFrame.decode(body as Uint8Array).pieces)
       sent.push(dwcp.LinkPing.decode(dwcp.ActorRecord.decode(piece).payload).token);
-    }
-    return 'accepted' as const;
   };
-  const link = { path: '/link', incarnation: 1, tell };
+  const link = { path: '/link', incarnation: 1, tell: () => 'accepted' as const };
   const up = {
     peer: 'b',
     link,
+    send,
     bulk: null as never,
     peerRestarted: false,
     protocolVersion: 2,
     networkPath: () => null,
   };
-  router.tell({ type: 'linkUp', ...up });
   for (const token of [1, 2, 3]) actor(counter, 'b').tell({ token });
-  isFull = false;
+  router.tell({ type: 'linkUp', ...up });
   await until(() => sent.length === 3);
   assert.deepEqual(sent, [1, 2, 3]);
 });

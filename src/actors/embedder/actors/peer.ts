@@ -6,8 +6,6 @@ import type {
   MessageHeader,
 } from '../../../protocols/messaging/types.ts';
 import { NO_REPLY_ASK_ID } from '../../../protocols/messaging/types.ts';
-import type { ActorRef } from '../../host/system.ts';
-import type { LinkCommand } from '../../link/reports.ts';
 import type { ProtocolClusterView } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import type { Delivery } from './instance.ts';
@@ -15,7 +13,6 @@ import type { OpenAsks } from './open-asks.ts';
 import type { Scheduler } from './scheduler.ts';
 
 export const ACTORS_PATH_PREFIX = 'actors';
-const FLUSH_RETRY_US = 10_000;
 
 export interface PeerDependencies {
   readonly host: string;
@@ -31,9 +28,7 @@ export class Peer {
   readonly asks: OpenAsks;
   readonly #dependencies: PeerDependencies;
   readonly #channel = new ActorChannel();
-  #link: ActorRef<LinkCommand> | null = null;
-  /** The frames that the link's mailbox had no room for. The window bounds them. */
-  #unsentFrames: Uint8Array[] = [];
+  #link: Extract<PeerEvent, { type: 'linkUp' }> | null = null;
   #isLinkRequestTimerSet = false;
 
   constructor(dependencies: PeerDependencies) {
@@ -59,12 +54,9 @@ export class Peer {
     if (event.type === 'envelope') {
       return this.#step({ type: 'frame', frame: event.envelope.body ?? new Uint8Array() });
     }
-    const link = event.type === 'linkUp' ? event.link : null;
-    if (link !== this.#link) {
-      this.#link = link;
-      this.#unsentFrames = [];
-      this.#step({ type: 'linkDown' });
-    }
+    const before = this.#link;
+    this.#link = event.type === 'linkUp' ? event : null;
+    if (this.#link?.link !== before?.link) this.#step({ type: 'linkDown' });
     if (event.type === 'linkUp') {
       this.#step({ type: 'linkUp' });
     } else if (this.#isIdle) {
@@ -89,15 +81,15 @@ export class Peer {
   #step(input: ChannelInput): void {
     const effects = this.#channel.step(input, this.#dependencies.scheduler.nowUs());
     // Frames go first, because a delivery may be refused at once, which steps the channel again.
-    for (const effect of effects)
-      if (effect.type === 'transmit') this.#unsentFrames.push(effect.frame);
+    for (const effect of effects) {
+      if (effect.type === 'transmit')
+        this.#link?.send({ to: ACTORS_PATH_PREFIX, body: effect.frame });
+    }
     for (const effect of effects) this.#perform(effect);
   }
 
   #perform(effect: ChannelEffect): void {
     switch (effect.type) {
-      case 'transmit':
-        return this.#flush();
       case 'answered':
         return this.asks.onAnswer(effect.subject, effect.answer);
       case 'lost':
@@ -111,18 +103,6 @@ export class Peer {
           answer: (answer) => this.#step({ type: 'answer', session, subject, answer }),
         });
       }
-    }
-  }
-
-  #flush(): void {
-    const { host, scheduler } = this.#dependencies;
-    for (let body = this.#unsentFrames[0]; body !== undefined; body = this.#unsentFrames[0]) {
-      if (
-        this.#link?.tell({ type: 'send', envelope: { to: ACTORS_PATH_PREFIX, body } }) === 'full'
-      ) {
-        return scheduler.setTimer(`flush ${host}`, FLUSH_RETRY_US, () => this.#flush());
-      }
-      this.#unsentFrames.shift();
     }
   }
 }
