@@ -21,7 +21,7 @@ import {
 } from '../../protocols/link/handshake.ts';
 import { type NetworkPath, parseNetworkOffer } from '../../protocols/link/network-path.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
-import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
+import { firstAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { isDiallable } from '../../util/input/address.ts';
 import type { ActorRef, Terminated } from '../host/system.ts';
@@ -42,8 +42,9 @@ import { LinkModeController } from './modes.ts';
 import type { PeerOptions } from './options.ts';
 import { LinkReportQueue } from './report-queue.ts';
 import { ReusableBulkLink } from './reusable-bulk-link.ts';
-import { type EstablishedSession, LinkSession } from './session.ts';
-import { type NetworkOffers, type SessionEnd, StreamRouting } from './stream-routing.ts';
+import { LinkSession } from './session.ts';
+import { type SessionEnd, StreamRouting } from './stream-routing.ts';
+import { StreamWatch } from './stream-watch.ts';
 import { LinkStreams } from './streams.ts';
 
 /**
@@ -53,16 +54,6 @@ import { LinkStreams } from './streams.ts';
 const TICK_US = 2_000_000;
 /** While the pings suggest another mode, which takes ten samples to choose. */
 const FAST_TICK_US = 1_000_000;
-/**
- * How often the number of parallel data streams is adjusted. The interval is short so that even a
- * transfer of a few seconds can gain streams.
- */
-const STREAM_TUNING_INTERVAL_US = 200_000;
-/**
- * How long the link may have no data stream before a problem is reported. Streams normally connect
- * within a few round trips.
- */
-const NO_STREAM_TIMEOUT_US = 2_000_000;
 /**
  * The most received messages that may wait for delivery to the node actor. If more arrive, the
  * connection is closed.
@@ -128,6 +119,7 @@ export class Link {
   }
 
   receive(message: LinkMessage, context: LinkContext): void {
+    const established = this.#session?.established;
     switch (message.type) {
       case 'probe':
         if (this.#session?.isUp !== true) return;
@@ -149,7 +141,7 @@ export class Link {
       case 'willSend':
         return this.#modeController.codecSelector.probeBeforeTransfer(message.bytes, context);
       case 'sending':
-        return this.#expectTraffic(context);
+        return established?.watch.onTransferOpened(context);
       case 'pollProbe':
         return this.#modeController.codecSelector.pollBandwidthProbe(context);
       case 'mode':
@@ -172,28 +164,23 @@ export class Link {
         return this.#onStreamJoin(message, context);
       case 'joined':
         if (message.session !== this.#session?.number) return;
-        this.#session.established?.streams.onStreamJoined(message.lane, message.stream, context);
-        this.#session.hasStream = true;
-        context.cancelTimer('poll');
-        this.#markLinkUp(this.#session, context);
-        return this.#checkPackets(context);
+        return established?.watch.onStreamJoined(message.lane, message.stream, context);
       case 'checkPackets':
-        return this.#checkPackets(context);
+        if (this.#session?.isUp) established?.watch.checkPackets(context);
+        return;
       case 'streamTrouble':
-        if (message.session === this.#session?.number && this.#session.established !== null)
-          this.#session.established.routing.streamError = message.error;
+        if (message.session === this.#session?.number && established)
+          established.routing.streamError = message.error;
         return;
       case 'pollStreams':
-        if (message.session !== this.#session?.number) return;
-        this.#reportIfNoBulkStream(this.#session, context);
-        return;
+        return established?.watch.reportIfNoStream(context);
       case 'streamGone':
         if (message.session === this.#session?.number) this.#onStreamGone(message.gone, context);
         return;
       case 'tick':
         return this.#tick(context);
       case 'tuneStreams':
-        return this.#tuneStreams(context);
+        return established?.watch.tuneStreams(context);
       case 'flush':
         return this.#reportQueue.flush(context);
     }
@@ -327,27 +314,21 @@ export class Link {
       streams,
       agreement.peerRestarted ? null : this.#lastSessionEnd,
     );
-    session.established = { agreement, bulk, streams, routing };
-    this.#routeStreams(session, { own: session.firstOffer, peer: agreement.peerNetwork }, context);
+    const watch = new StreamWatch({
+      bulk,
+      streams,
+      routing,
+      modeController: this.#modeController,
+      reportQueue: this.#reportQueue,
+      send: (envelope, context) => this.#send(session, envelope, context),
+      onWaitOver: (hasStream, context) => {
+        if (hasStream || !links.needsBulkStream) this.#markLinkUp(session, context);
+      },
+    });
+    session.established = { agreement, bulk, streams, routing, watch };
+    watch.route({ own: session.firstOffer, peer: agreement.peerNetwork }, context);
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
     this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
-  }
-
-  /** Tells the peer if the setting or this host's address in that network has changed. */
-  #reviewMigrationNetwork(session: LinkSession, context: LinkContext): void {
-    const own = session.established?.routing.changedOwnOffer(context.nowUs()) ?? null;
-    if (own === null) return;
-    this.#routeStreams(session, { own }, context);
-    this.#send(session, { from: 'link', to: 'link', linkNetwork: own }, context);
-  }
-
-  #routeStreams(session: LinkSession, offers: Partial<NetworkOffers>, context: LinkContext): void {
-    const path = session.established?.routing.update(offers, context) ?? null;
-    if (path === null) return;
-    this.#modeController.codecSelector.forgetRate();
-    // The check also brings the link up, which need not wait for streams that cannot come.
-    const waitUs = path.type === 'none' && !path.mayPass ? 0 : NO_STREAM_TIMEOUT_US;
-    this.#awaitStream(waitUs, session, context);
   }
 
   #onStreamJoin(join: StreamJoin, context: LinkContext): void {
@@ -360,31 +341,6 @@ export class Link {
     this.#session?.established?.streams.onStreamGone(termination.path);
     if (termination.reason === 'crashed')
       this.#fail(linkLostError(this.#peer, `${termination.path} crashed`), context);
-  }
-
-  #awaitStream(waitUs: number, session: LinkSession, context: LinkContext): void {
-    session.hasStream = false;
-    const atUs = context.nowUs() + waitUs;
-    context.setTimer('poll', atUs, { type: 'pollStreams', session: session.number });
-  }
-
-  /** The usual cause is a firewall that blocks the bulk port. */
-  #reportIfNoBulkStream(session: LinkSession, context: LinkContext): void {
-    if (session.established === null) return;
-    const { streams, bulk, routing } = session.established;
-    session.hasStream = streams.path?.type !== 'none' && bulk.counters().streams > 0;
-    if (session.hasStream) return;
-    this.#awaitStream(NO_STREAM_TIMEOUT_US, session, context);
-    if (!this.#options.links.needsBulkStream) this.#markLinkUp(session, context);
-    if (this.#session !== session) return;
-    this.#reportQueue.reportStreamProblem(routing.whyNoStream(), context);
-  }
-
-  #checkPackets(context: LinkContext): void {
-    if (this.#session?.isUp !== true || this.#session.established === null) return;
-    const { bulk, routing } = this.#session.established;
-    if (bulk.counters().streams === 0) routing.stopProbing();
-    else this.#reportQueue.reportStreamProblem(routing.checkPackets(context), context);
   }
 
   #markLinkUp(session: LinkSession, context: LinkContext): void {
@@ -441,7 +397,7 @@ export class Link {
     } else if (linkPong) {
       session.onPong(context.nowUs());
     } else if (envelope.linkNetwork) {
-      this.#routeStreams(session, { peer: parseNetworkOffer(envelope.linkNetwork) }, context);
+      session.established?.watch.route({ peer: parseNetworkOffer(envelope.linkNetwork) }, context);
     } else if (laneRequest) {
       session.established?.streams.applyLaneRequest(laneRequest, context);
     } else if (
@@ -474,7 +430,8 @@ export class Link {
   }
 
   #send(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
-    if (!session.send(envelope)) this.#fail(peerNotReadingError(this.#peer), context);
+    if (this.#session === session && !session.send(envelope))
+      this.#fail(peerNotReadingError(this.#peer), context);
   }
 
   /** Runs in the sender's turn, which saves each message a turn of this actor. */
@@ -496,21 +453,10 @@ export class Link {
     const { silenceTimeoutMs } = this.#modeController.settings;
     if (context.nowUs() - session.lastContactUs >= silenceTimeoutMs * 1000)
       return this.#fail(silenceError(this.#peer, silenceTimeoutMs / 1e3), context);
-    if (session.established !== null) this.#checkSession(session, session.established, context);
-    this.#scheduleTick(session, context);
-  }
-
-  #checkSession(
-    session: LinkSession,
-    { bulk, streams }: EstablishedSession,
-    context: LinkContext,
-  ): void {
-    if (session.hasStream && bulk.counters().streams === 0)
-      this.#awaitStream(NO_STREAM_TIMEOUT_US, session, context);
-    if (streams.isIdle) this.#measure(context);
-    if (this.#isDialler && !session.ping(context.nowUs()))
+    if (this.#isDialler && session.established !== null && !session.ping(context.nowUs()))
       return this.#fail(peerNotReadingError(this.#peer), context);
-    if (this.#session === session) this.#reviewMigrationNetwork(session, context);
+    session.established?.watch.tick(context);
+    this.#scheduleTick(session, context);
   }
 
   #scheduleTick(session: LinkSession, context: LinkContext): void {
@@ -520,30 +466,6 @@ export class Link {
     const silentAtUs = session.lastContactUs + settings.silenceTimeoutMs * 1000;
     const atUs = Math.min(firstAlignedTickUs(context.nowUs(), periodUs), silentAtUs);
     context.setTimer('tick', atUs, { type: 'tick' });
-  }
-
-  #expectTraffic(context: LinkContext): void {
-    const streams = this.#session?.established?.streams;
-    if (streams?.isIdle !== true) return;
-    streams.expectTraffic(context.nowUs());
-    this.#measure(context);
-  }
-
-  /** Each measurement repeats itself for as long as the streams are busy. */
-  #measure(context: LinkContext): void {
-    this.#tuneStreams(context);
-    this.#modeController.receive('sample', context);
-  }
-
-  #tuneStreams(context: LinkContext): void {
-    const session = this.#session;
-    const streams = session?.established?.streams;
-    if (session === null || streams === undefined) return;
-    for (const linkLaneWish of streams.tuneStreamCount(context))
-      this.#send(session, { from: 'link', to: 'link', linkLaneWish }, context);
-    if (streams.isIdle) return;
-    const atUs = nextAlignedTickUs(context.nowUs(), STREAM_TUNING_INTERVAL_US);
-    context.setTimer('climb', atUs, { type: 'tuneStreams' });
   }
 
   // ---- ending a session -------------------------------------------------------------------------

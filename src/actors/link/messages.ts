@@ -36,7 +36,7 @@ export type LinkMessage =
   | { readonly type: 'tick' }
   /** A transfer has been opened on an idle link. */
   | { readonly type: 'sending' }
-  | { readonly type: 'pollStreams'; readonly session: number }
+  | { readonly type: 'pollStreams' }
   | { readonly type: 'tuneStreams' }
   | { readonly type: 'pollProbe' }
   | { readonly type: 'checkPackets' }

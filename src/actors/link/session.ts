@@ -7,6 +7,7 @@ import type { NetworkOffer } from '../../protocols/link/network-path.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import type { LinkContext } from './messages.ts';
 import type { StreamRouting } from './stream-routing.ts';
+import type { StreamWatch } from './stream-watch.ts';
 import type { LinkStreams } from './streams.ts';
 
 /** What a session has once its handshake is complete: the agreed features and the data streams. */
@@ -15,6 +16,7 @@ export interface EstablishedSession {
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
   readonly routing: StreamRouting;
+  readonly watch: StreamWatch;
 }
 
 export class LinkSession {
@@ -26,8 +28,6 @@ export class LinkSession {
   established: EstablishedSession | null = null;
   /** The link has been reported as up. */
   isUp = false;
-  /** A bulk stream was connected at the last check, or has joined since. */
-  hasStream = false;
   /** Messages that the peer sent before the link was up here. They are delivered then. */
   earlyEnvelopes: dwcp.Envelope[] = [];
   /** Nothing may follow the gap, so the session must end. */
@@ -87,7 +87,7 @@ export class LinkSession {
    */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
-    this.established?.routing.stopProbing();
+    this.established?.watch.close();
     this.channel.close();
     // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);
