@@ -13,7 +13,7 @@ import { transportBench } from './link/transport.ts';
 import { forecastBench } from './placement/forecast.ts';
 import { placementBench } from './placement/placement.ts';
 import { rdmaBench } from './rdma.ts';
-import { simBench } from './sim.ts';
+import { simBench } from './sim/sim.ts';
 import { sizeBench } from './size/size.ts';
 
 /** One benchmark for each system, by the name that `dwcp bench NAME` takes, in the order of a report. */

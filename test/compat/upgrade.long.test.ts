@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { previousRelease } from '../../bench/previous-release.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 import { countsOn, directory, GUEST, qemu } from '../integration/qemu/counter.ts';
 import { encodeBackup } from '../recovery/backup-text.ts';
 import { until } from '../util/until.ts';
 import { Group, type Host } from './group.ts';
-import { previousRelease } from './release.ts';
 
 const PRIVATE = GUEST.map((arg) =>
   arg

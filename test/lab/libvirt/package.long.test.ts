@@ -8,7 +8,7 @@ import { type LabHost, LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.
 import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { debianPackage } from '../../../bench/libvirt/cluster/software.ts';
 import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
-import { previousRelease } from '../../compat/release.ts';
+import { previousRelease } from '../../../bench/previous-release.ts';
 
 const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
 const [WEB, DB] = [`${LOCAL_IMAGES}/web.qcow2`, `${LOCAL_IMAGES}/db.qcow2`];

@@ -1,12 +1,12 @@
 /** The thread that runs the simulations of `bench sim`: one run for each message. */
-import '../sim/tripwires.ts';
+import '../../sim/tripwires.ts';
 import { parentPort } from 'node:worker_threads';
-import type { KvInput } from '../sim/checkers/models.ts';
-import { raftScenario } from '../sim/scenarios/raft.ts';
-import { calmPlan } from '../sim/world/fault-plan.ts';
-import type { Scenario } from '../sim/world/scenario.ts';
-import { simulate } from '../sim/world/simulate.ts';
-import { assert } from '../src/util/assert.ts';
+import type { KvInput } from '../../sim/checkers/models.ts';
+import { raftScenario } from '../../sim/scenarios/raft.ts';
+import { calmPlan } from '../../sim/world/fault-plan.ts';
+import type { Scenario } from '../../sim/world/scenario.ts';
+import { simulate } from '../../sim/world/simulate.ts';
+import { assert } from '../../src/util/assert.ts';
 
 export interface SimRunOptions {
   readonly proposalsPerSecond: number;

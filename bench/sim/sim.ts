@@ -5,10 +5,11 @@
  */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { SIMULATION_THREAD_LIMITS } from '../sim/campaign/thread-limits.ts';
-import type { Bench, BenchResult, BenchRunOptions } from './document.ts';
-import { benchDocument, formatFigure, resultOf, runInTurns } from './harness.ts';
-import type { SimRunFigures, SimRunOptions } from './sim-run.ts';
+import { SIMULATION_THREAD_LIMITS } from '../../sim/campaign/thread-limits.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, formatFigure, resultOf, runInTurns } from '../harness.ts';
+import { measureClusters } from './cluster.ts';
+import type { SimRunFigures, SimRunOptions } from './raft-run.ts';
 
 interface Load {
   readonly name: string;
@@ -27,13 +28,14 @@ const QUICK_SHARE = 1 / 100;
 export const simBench: Bench = {
   name: 'sim',
   describe:
-    'the simulator: events per second and simulated over real time, with checkers and without',
+    'the simulator: whole hosts beside release 0.3.0, and Raft alone with checkers and without',
+  takesSettings: true,
   run: async (options) => {
-    const thread = new Worker(new URL('./sim-run.js', import.meta.url), {
+    const results = [...(await measureClusters(options))];
+    const thread = new Worker(new URL('./raft-run.js', import.meta.url), {
       resourceLimits: SIMULATION_THREAD_LIMITS,
     });
     try {
-      const results: BenchResult[] = [];
       for (const load of LOADS) results.push(...(await measure(thread, load, options)));
       return benchDocument('sim', results);
     } finally {
