@@ -102,7 +102,7 @@ const SECTIONS = {
       'Capacity of all links of this host together. Plans use 90 % of it.',
     'placement.reserve': "Keep failover capacity for this host's VMs on other hosts.",
     'fencing.command':
-      'Powers off a dead host, such as `[/etc/dwcp/power-off, "@HOST@"]`. Without it or `fencing.hosts`, no VM fails over.',
+      'Powers off a dead host, such as `[/etc/dwcp/power-off, "@HOST@"]`. Without it or `fencing.hosts`, only protected VMs fail over.',
     'fencing.hosts':
       'The fence agent of each host, with its options. For these hosts it replaces the command.',
   },

@@ -47,7 +47,7 @@ export class Faults {
   #begin(fault: Fault): void {
     const world = this.#world;
     const targeted = this.#healed ? fault : this.#retargetToFocus(fault);
-    world.witness?.faulted(targeted, world);
+    world.witness?.faulted?.(targeted, world);
     const undo = this.#healed ? null : this.#apply(targeted);
     if (undo === null) return;
     this.#count(fault.kind);
@@ -57,7 +57,7 @@ export class Faults {
     this.#active.set(end, fault);
     const endUs = world.nowUs + Math.max(1, fault.forUs);
     world.schedule(endUs, 'heal', fault.kind, null, () => {
-      world.witness?.faulted(targeted, world);
+      world.witness?.faulted?.(targeted, world);
       end();
     });
     if (fault.long !== true) return;

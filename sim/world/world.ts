@@ -387,7 +387,7 @@ export interface Witness {
   scheduled(event: SimEvent): void;
   begins(event: SimEvent, world: World): void;
   /** The event that runs now begins or ends `fault`. An aimed fault names the host that it hit. */
-  faulted(fault: Fault, world: World): void;
+  faulted?(fault: Fault, world: World): void;
   /** The network has dropped a message at its sender. */
   lost(from: SimHost, to: SimHost, message: unknown): void;
   /** The actor at `path` has taken a message, and now has `state`. */

@@ -98,7 +98,7 @@ export const MIGRATE_OPTIONS: {
   },
   disks: {
     flag: '--disks <policy>',
-    help: 'for writable disks not declared shared: copy copies all; auto copies, and shared refuses, those not proven shared (default: shared, or auto for a stopped VM)',
+    help: 'for writable disks not declared shared: copy copies all; auto copies, and shared refuses, those not proven shared (default: shared, auto for a stopped VM, and the setting drain.disks when a host is drained)',
     choices: DISK_POLICIES,
     schema: (is) => is.keyword(DISK_POLICIES),
   },
