@@ -1,14 +1,16 @@
 #!/usr/bin/env node
-// Writes the tables of the README and of bench/results from the headline's saved output. With
-// --check the script only reports whether they are up to date. Files of `bench headline --json` as
-// arguments first replace the saved output: each case comes from the last file that has it.
+// Writes the tables of the README and of bench/results from the saved figures. With --check the
+// script only reports whether they are up to date. Files of `bench NAME --json` or of `bench report
+// --json` as arguments first replace what they have: whole benchmarks, or cases of the headline.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { circumstances, resultsPage, row } from './bench-page.mjs';
 
 const checkout = dirname(dirname(fileURLToPath(import.meta.url)));
 const SAVED = join(checkout, 'bench/results/headline.json');
+const SAVED_OTHERS = join(checkout, 'bench/results/others.json');
 const BEGIN = /<!-- bench-table: from .* -->\n/;
 const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
@@ -166,24 +168,15 @@ function figureTable(total) {
   ];
 }
 
-function circumstances({ cpu, cores, kernel, node = 'version not recorded' }, commit) {
-  return `${cpu}, ${cores} cores, kernel ${kernel}, Node ${node}; commit ${commit.replace(/\b([0-9a-f]{7})[0-9a-f]+/g, '$1')}.`;
-}
-
-function row(cells) {
-  return `| ${cells.join(' | ')} |`;
-}
-
 function precise(value) {
   return Math.abs(value) < 10 ? value.toFixed(2) : figure(value);
 }
 
-function update(page, render) {
+function update(page, tables) {
   const path = join(checkout, page);
   const before = readFileSync(path, 'utf8');
   const [begin, end] = [BEGIN.exec(before), before.indexOf(END)];
   if (begin === null || end < begin.index) throw new Error(`${page} has no place for the table`);
-  const tables = render(JSON.parse(readFileSync(SAVED, 'utf8')));
   const after = `${before.slice(0, begin.index)}${begin[0]}${tables}\n${before.slice(end)}`;
   if (after === before) return;
   if (!process.argv.includes('--check')) return writeFileSync(path, after);
@@ -191,8 +184,28 @@ function update(page, render) {
   process.exitCode = 1;
 }
 
-function merge(paths) {
-  const documents = paths.map((path) => JSON.parse(readFileSync(path, 'utf8')));
+function read(path) {
+  return JSON.parse(readFileSync(path, 'utf8'));
+}
+
+function save(path, value) {
+  writeFileSync(path, JSON.stringify(value, null, 2));
+  execFileSync(join(checkout, 'node_modules/.bin/biome'), ['format', '--write', path]);
+}
+
+/** One document for each benchmark in the file. */
+function documentsIn(path) {
+  const document = read(path);
+  const { name, commit, machine, quick, sections } = document;
+  if (name !== 'report') return [document];
+  if (quick) throw new Error(`${path} was measured with --quick, which says nothing about speed`);
+  return sections.map(({ bench, results, error }) => {
+    if (error !== null) throw new Error(`${bench} failed in ${path}: ${error}`);
+    return { name: bench, commit, machine, results };
+  });
+}
+
+function mergeHeadline(documents) {
   const cases = new Map(
     documents.flatMap(({ commit, results }) =>
       results.map((result) => [result.case.split(':')[0], { commit, result }]),
@@ -200,12 +213,18 @@ function merge(paths) {
   );
   const kept = [...cases.values()];
   const commit = [...new Set(kept.flatMap((each) => each.commit.split(', ')))].join(', ');
-  const merged = { ...documents.at(-1), commit, results: kept.map(({ result }) => result) };
-  writeFileSync(SAVED, JSON.stringify(merged, null, 2));
-  execFileSync(join(checkout, 'node_modules/.bin/biome'), ['format', '--write', SAVED]);
+  save(SAVED, { ...documents.at(-1), commit, results: kept.map(({ result }) => result) });
 }
 
-const files = process.argv.slice(2).filter((arg) => arg !== '--check');
-if (files.length > 0) merge(files);
-update('bench/results/headline.md', headlineDetails);
-update('README.md', readmeTable);
+function mergeOthers(documents) {
+  const all = [...read(SAVED_OTHERS), ...documents];
+  save(SAVED_OTHERS, [...new Map(all.map((document) => [document.name, document])).values()]);
+}
+
+const given = process.argv.slice(2).flatMap((arg) => (arg === '--check' ? [] : documentsIn(arg)));
+const headlines = given.filter(({ name }) => name === 'headline');
+if (headlines.length > 0) mergeHeadline(headlines);
+if (given.length > headlines.length) mergeOthers(given.filter(({ name }) => name !== 'headline'));
+update('bench/results/headline.md', headlineDetails(read(SAVED)));
+update('bench/results/README.md', resultsPage(read(SAVED_OTHERS)));
+update('README.md', readmeTable(read(SAVED)));
