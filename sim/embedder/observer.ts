@@ -159,8 +159,7 @@ export class Observer<Fakes> {
   }
 
   #afterEvent(): null {
-    const loop = this.#dependencies.loop();
-    if (this.#isInvariantDue && loop.hasStepped) loop.observe(this.#checkInvariant);
+    if (this.#isInvariantDue) this.#dependencies.loop().observe(this.#checkInvariant);
     return null;
   }
 

@@ -46,23 +46,11 @@ import { SimTimers } from './timers.ts';
  */
 const running = new AsyncLocalStorage<SimProcess>();
 
-const DELIVERIES: ReadonlySet<string> = new Set([
-  'segment',
-  'timer',
-  'disk-write',
-  'disk-fdatasync',
-]);
-
 export class SimEventLoop implements Disposable {
   readonly observer: SimProcess;
   readonly timers: SimTimers;
   readonly files: SimFiles;
   hasEnded = false;
-  /**
-   * False if the latest event only carried a message, a timeout or a disk's answer to a mailbox of
-   * dwcp. Most events do, and no agent can tell that they happened.
-   */
-  hasStepped = true;
   readonly #world: World;
   readonly #isExpected: (error: unknown, process: SimProcess) => boolean;
   readonly #jobs: JobQueue;
@@ -159,11 +147,10 @@ export class SimEventLoop implements Disposable {
 
   #perform(event: SimEvent): void {
     const process = event.owner === null ? this.observer : this.processOf(event.owner as SimHost);
-    this.hasStepped = !isDelivery(event);
     try {
       running.run(process, event.run, event);
     } finally {
-      if (this.#jobs.drain() > 0) this.hasStepped = true;
+      this.#jobs.drain();
     }
   }
 
@@ -172,7 +159,6 @@ export class SimEventLoop implements Disposable {
   }
 
   #call(callback: () => void): void {
-    this.hasStepped = true;
     try {
       callback();
     } catch (error) {
@@ -205,10 +191,6 @@ export class SimEventLoop implements Disposable {
   #violate(checker: string, what: string, details: unknown = null): void {
     this.#world.violate(checker, `${this.#current().name}: ${what}`, details);
   }
-}
-
-function isDelivery({ kind, actor }: SimEvent): boolean {
-  return kind === 'turn' ? actor.includes('/transport/') : DELIVERIES.has(kind);
 }
 
 function simulatedCaller(): string {

@@ -32,13 +32,12 @@ export class JobQueue implements Disposable {
     this.#stopCounting = promiseHooks.onBefore(() => this.count()) as () => void;
   }
 
-  /** Runs jobs until none is left, and returns their number. */
-  drain(): number {
+  /** Returns when no job is left. */
+  drain(): void {
     this.#jobs = 0;
     runJobs?.();
     this.#restorePromises?.();
     this.#restorePromises = null;
-    return this.#jobs;
   }
 
   /** Counts a job. Returns false once jobs should be dropped to end an infinite loop. */
