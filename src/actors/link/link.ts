@@ -440,6 +440,7 @@ export class Link {
     if (session?.isUp !== true || session.hasLostEnvelope) return;
     if (this.#handshakeFactory.checkPeerRefusal() === null && session.send(envelope)) return;
     session.hasLostEnvelope = true;
+    // The tick ends the session, and says why. If the mailbox is full, the next one does.
     self.tell({ type: 'tick' });
   }
 

@@ -30,7 +30,7 @@ export class LinkSession {
   isUp = false;
   /** Messages that the peer sent before the link was up here. They are delivered then. */
   earlyEnvelopes: dwcp.Envelope[] = [];
-  /** Nothing may follow the gap, so the session must end. */
+  /** An actor's envelope was not sent. No other may follow the gap, so the session must end. */
   hasLostEnvelope = false;
   lastContactUs: number;
   /**
@@ -56,7 +56,6 @@ export class LinkSession {
    * Returns false if the send buffer is full. The peer is not reading, so the link counts as lost.
    */
   send(envelope: dwcp.IEnvelope): boolean {
-    if (this.hasLostEnvelope) return false;
     return this.channel.send(dwcp.Envelope.encode(envelope).finish()) !== 'full';
   }
 
@@ -87,7 +86,7 @@ export class LinkSession {
    */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
-    this.established?.watch.close();
+    this.established?.watch.close(context);
     this.channel.close();
     // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);

@@ -41,8 +41,10 @@ export class StreamWatch {
     this.#dependencies = dependencies;
   }
 
-  close(): void {
+  close(context: LinkContext | null): void {
     this.#isClosed = true;
+    context?.cancelTimer('poll');
+    context?.cancelTimer('climb');
     this.#dependencies.routing.stopProbing();
   }
 
@@ -102,7 +104,7 @@ export class StreamWatch {
     const { streams, send } = this.#dependencies;
     for (const linkLaneWish of streams.tuneStreamCount(context))
       send({ from: 'link', to: 'link', linkLaneWish }, context);
-    if (streams.isIdle) return;
+    if (streams.isIdle || this.#isClosed) return;
     const atUs = nextAlignedTickUs(context.nowUs(), STREAM_TUNING_INTERVAL_US);
     context.setTimer('climb', atUs, { type: 'tuneStreams' });
   }
@@ -113,7 +115,6 @@ export class StreamWatch {
     this.#dependencies.modeController.receive('sample', context);
   }
 
-  /** Replaces the timer of an earlier session, because every session begins with `route`. */
   #awaitStream(waitUs: number, context: LinkContext): void {
     this.#hasStream = false;
     context.setTimer('poll', context.nowUs() + waitUs, { type: 'pollStreams' });

@@ -209,8 +209,8 @@ export class MigrationEffectRunner<M> {
   }
 
   /**
-   * Sends a message to the migration's other host. The message is dropped if the link is down or
-   * its mailbox is full; the migration's state machines then retry or time out.
+   * Sends a message to the migration's other host. The message is dropped if the link is down; the
+   * migration's state machines then retry or time out.
    */
   sendEnvelope(envelope: dwcp.IEnvelope): void {
     this.link?.send(envelope);

@@ -133,6 +133,18 @@ onWorld('a link notices a load on a transfer that has long been quiet', (world) 
   world.until(() => modesOf(a, b).every((mode) => mode === 'internet'), 3.5 * SECOND_US);
 });
 
+for (const resetAtMs of [0, 40, 80, 120, 160]) {
+  onWorld(`a busy link that reconnects at ${resetAtMs} ms goes on measuring its path`, (world) => {
+    const [a, b] = startBoth(world);
+    world.network.loads.set('a', { laneBytesPerSec: 1e9, wireBytesPerSec: 4e9 });
+    world.run(4 * SECOND_US + resetAtMs * 1000);
+    world.network.resetNewest(5);
+    world.network.loads.set('a', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
+    world.until(() => ups(a).length === 2);
+    world.until(() => modesOf(a, b).every((mode) => mode === 'internet'), 5 * SECOND_US);
+  });
+}
+
 onWorld('an idle link costs a ping, a pong and a tick on each host every two seconds', (world) => {
   const nodes = startBoth(world);
   const handled = () => nodes.reduce((sum, { host }) => sum + host.counters().messages, 0);

@@ -18,6 +18,7 @@ interface WorldNode {
   readonly streams?: LinksOptions['streams'];
   readonly mode?: LinksOptions['mode'];
   readonly modeRules?: ModeRules;
+  readonly guard?: LinksOptions['guard'];
   /** While this returns true, the node accepts no reports from its links. */
   readonly isDeaf?: () => boolean;
 }
@@ -62,7 +63,7 @@ export class World {
 
   start(nodeId: string, peers: readonly string[], options: WorldNode = {}): TestNode {
     const { mailboxLimit = 100, streams = 3, isDeaf = () => false } = options;
-    const { mode = 'datacenter', modeRules } = options;
+    const { mode = 'datacenter', modeRules, guard } = options;
     const reports: LinkReport[] = [];
     const machine = this.network.world.hostNamed(nodeId);
     const host = createSimActorHost(machine);
@@ -104,6 +105,7 @@ export class World {
       windowBytes: 2 ** 20,
       chunkBytes: mode === 'auto' ? 'auto' : 2 ** 16,
       ...(modeRules === undefined ? {} : { modeRules }),
+      ...(guard === undefined ? {} : { guard }),
       onListening: (outcome) => assert.ok(outcome.ok),
     });
     this.nodes.set(nodeId, node);

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { type HandshakeInput, LinkHandshake } from '../../../src/protocols/link/handshake.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
 import { onWorld, received, SECOND_US, send, streamsOf, ups, World } from './links-world.ts';
 
 onWorld(
@@ -271,4 +272,23 @@ onWorld('each session has new keys that match on both sides and differ per direc
   assert.equal(a.keys.length, 3);
   assert.equal(new Set(a.keys.flat()).size, 6, 'a key was used twice');
   assert.ok(a.keys.flat().every((key) => key !== null && !/^0+$/.test(key)));
+});
+
+onWorld('a refusal that a send finds is the reason that both hosts give', (world) => {
+  let refusal: DwcpError | null = null;
+  const guard = {
+    introduction: () => Uint8Array.of(1),
+    onIntroduction() {},
+    refusalOf: () => refusal,
+  };
+  const [a, b] = [world.start('a', ['b'], { guard }), world.start('b', ['a'])];
+  world.until(() => streamsOf(a) === 3 && streamsOf(b) === 3);
+  refusal = new DwcpError('ERR_DWCP_CONFIG', 'b is in another cluster');
+  send(a, 'secret');
+  world.run(5000);
+  assert.deepEqual(received(b), []);
+  for (const { reports } of [a, b]) {
+    const down = reports.find((report) => report.type === 'linkDown');
+    assert.match(down?.error.message ?? '', /another cluster/);
+  }
 });
