@@ -1,5 +1,5 @@
 /** Turns the embedder's values into bounded JSON text, and refuses those that JSON would change. */
-import { utf8Length } from '../../protocols/ownership/bytes.ts';
+import { utf8Length } from '../../util/utf8.ts';
 
 const NESTING_DEPTH_MAX = 100;
 const TOO_LARGE = Symbol('too large');

@@ -3,9 +3,9 @@
 import { z } from 'zod';
 import type { DwcpNode } from '../../api/node.ts';
 import { COLLECTION_LIMITS, type DocumentVersion } from '../../ports/ownership/collections.ts';
-import { utf8Length } from '../../protocols/ownership/bytes.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { Parsed } from '../../util/input/json.ts';
+import { utf8Length } from '../../util/utf8.ts';
 import { collectionName, documentName } from '../embedder/documents/arguments.ts';
 import { encodeValue } from '../embedder/documents/values.ts';
 

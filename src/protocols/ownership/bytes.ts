@@ -16,10 +16,6 @@ const utf8Decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
  */
 const NAME_BYTES_MAX = 255;
 
-export function utf8Length(text: string): number {
-  return utf8Encoder.encode(text).length;
-}
-
 export class ByteWriter {
   #bytes = new Uint8Array(INITIAL_CAPACITY);
   #length = 0;

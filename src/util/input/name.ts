@@ -1,4 +1,5 @@
 /** The names of VMs and nodes. Cores and `dwcp --help` import this file, so it loads no zod. */
+import { utf8Length } from '../utf8.ts';
 
 /**
  * A VM's name must fit into a file name with a suffix of up to 15 bytes, and into the name of a
@@ -28,8 +29,4 @@ export function isNodeId(value: unknown): value is string {
 /** What an operator may choose for one disk of a migration. */
 export function isDiskChoice(value: unknown): value is string {
   return typeof value === 'string' && /^(?:copy|shared|\/[^\0]*)$/.test(value);
-}
-
-export function utf8Length(text: string): number {
-  return new TextEncoder().encode(text).length;
 }

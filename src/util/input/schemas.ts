@@ -7,15 +7,9 @@
 import { z } from 'zod';
 import { nullOnError } from '../errors.ts';
 import { parseBytes } from '../units.ts';
+import { utf8Length } from '../utf8.ts';
 import { isHost, isSubnet, isWildcardAddress, splitHostPort } from './address.ts';
-import {
-  GUEST_NAME_RULE,
-  isDiskChoice,
-  isGuestName,
-  isNodeId,
-  NODE_ID_RULE,
-  utf8Length,
-} from './name.ts';
+import { GUEST_NAME_RULE, isDiskChoice, isGuestName, isNodeId, NODE_ID_RULE } from './name.ts';
 import { PARSE_OPTIONS } from './validate.ts';
 
 interface Range {

@@ -1,11 +1,12 @@
 /** Validates the arguments of `node.documents`, which may come from plain JavaScript. */
+
 import { z } from 'zod';
 import type { CallOptions, Lease } from '../../../api.ts';
-import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { fitsIntoBatch } from '../../../protocols/ownership/collections/call-queue.ts';
 import { isNodeId } from '../../../util/input/name.ts';
 import { callable, described } from '../../../util/input/schemas.ts';
 import { validateInput } from '../../../util/input/validate.ts';
+import { utf8Length } from '../../../util/utf8.ts';
 import { CALL_OPTIONS, GUARD_OPTIONS, validateCallOptions } from '../call-options.ts';
 import { PreparedWrite } from './calls.ts';
 import { transactionTooLargeError } from './errors.ts';

@@ -6,7 +6,7 @@
 
 import { COLLECTION_LIMITS, type DocumentWrite } from '../../../ports/ownership/collections.ts';
 import { assert } from '../../../util/assert.ts';
-import { utf8Length } from '../bytes.ts';
+import { utf8Length } from '../../../util/utf8.ts';
 
 export const CALL_QUEUE_LIMITS = { calls: 4096, bytes: 16_777_216 } as const;
 /** Half of the largest command that both engines accept. */

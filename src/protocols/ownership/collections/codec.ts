@@ -11,7 +11,8 @@ import {
   type LeaseCommand,
 } from '../../../ports/ownership/collections.ts';
 import type { DocumentDraft } from '../../../ports/ownership/types.ts';
-import { type ByteReader, type ByteWriter, utf8Length } from '../bytes.ts';
+import { utf8Length } from '../../../util/utf8.ts';
+import type { ByteReader, ByteWriter } from '../bytes.ts';
 
 /** A verdict's index is its encoded byte. */
 const WRITE_VERDICTS = [

@@ -17,7 +17,8 @@ import {
   RECOVERY_REVISION_GAP,
   type WriteResult,
 } from '../../../ports/ownership/collections.ts';
-import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
+import { utf8Length } from '../../../util/utf8.ts';
+import { type ByteReader, ByteWriter } from '../bytes.ts';
 import { DocumentDrafts } from '../drafts.ts';
 import type { EraVoting } from '../era-voting.ts';
 import type { HostTable } from '../hosts.ts';
