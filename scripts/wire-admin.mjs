@@ -1,5 +1,5 @@
 // Derives from proto/admin.proto what protobufjs does not generate: the list of the service's RPCs,
-// and the type of each message as `src/agent/admin/messages.ts` decodes it, with every field set.
+// and the type of each message as `src/actors/admin-wire/messages.ts` decodes it, with every field set.
 import protobuf from 'protobufjs';
 import { decodedTypeOf, qualifiedName } from './wire-types.mjs';
 

@@ -77,7 +77,8 @@ export function answerFromWire(
   { peer, request: { type } }: { readonly peer: string; readonly request: CallRequest },
   wire: dwcp.VmCall,
 ): Outcome<unknown> {
-  if (wire.errorCode !== '') return failed(errorFromWire(wire));
+  if (wire.errorCode !== '')
+    return failed(errorFromWire(wire.errorCode, wire.errorMessage, wire.errorHint));
   const { answer, answerJson } = wire;
   const value = answer ? Reflect.get(answer, type) : jsonCalls.readAnswer(type, answerJson);
   const checked = answerSchemas[type]?.safeParse(value);
@@ -85,7 +86,7 @@ export function answerFromWire(
   return failed(protocolViolation(`the answer of ${peer} to the request ${type} is malformed`));
 }
 
-function errorFromWire({ errorCode, errorMessage, errorHint: hint }: dwcp.VmCall): DwcpError {
+export function errorFromWire(errorCode: string, errorMessage: string, hint: string): DwcpError {
   const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
     ? (errorCode as ErrorCode)
     : 'ERR_DWCP_PROTOCOL';

@@ -4,6 +4,14 @@
  */
 
 import { Client, type ServiceError } from '@grpc/grpc-js';
+import { type Encodable, omitEmpty } from '../actors/admin-wire/messages.ts';
+import {
+  migrateRequestToWire,
+  migrationFromWire,
+  moveCheckFromWire,
+  progressFromWire,
+  receiptFromWire,
+} from '../actors/admin-wire/migration-wire.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -36,20 +44,12 @@ import { downloadBackup, uploadBackup } from './admin/backup.ts';
 import { fromGrpcError } from './admin/error.ts';
 import { membersFromWire } from './admin/group-wire.ts';
 import { refuseIgnoredOptions, refuseIgnoredPlanOptions } from './admin/known-options.ts';
-import { type Encodable, omitEmpty } from './admin/messages.ts';
 import {
   adminMethods,
   type Request,
   type Response,
   type UnaryMethodName,
 } from './admin/methods.ts';
-import {
-  migrateRequestToWire,
-  migrationFromWire,
-  moveCheckFromWire,
-  progressFromWire,
-  receiptFromWire,
-} from './admin/migration-wire.ts';
 import {
   forecastFromWire,
   migrationsFromWire,

@@ -1,7 +1,6 @@
 /** Random requests and answers of every call between hosts. */
 
 import type { CallRequest } from '../../src/actors/call-wire.ts';
-import { MIGRATION_VERBS } from '../../src/protocols/vms/procedure.ts';
 import { VERDICTS } from '../../src/protocols/volumes/identity.ts';
 import { fc } from '../util/fast-check.ts';
 
@@ -56,12 +55,6 @@ export const REQUESTS: Record<CallRequest['type'], fc.Arbitrary<object>> = {
   follow: namedVm,
   findWriters: fc.record({ vm: name, starter: name, disks: writtenVolumes }),
   admin: fc.record({ method: name, message: bytes, operator: name }),
-  migration: fc.record({
-    verb: fc.constantFrom(...MIGRATION_VERBS),
-    vm: name,
-    migrationId: fc.stringMatching(/^[0-9a-f]{12}$/),
-    optionsJson: text,
-  }),
   compareVolumes: fc.record({ volumes: few(query) }),
   identifyTarget: fc.record({ file }),
   findTargetUser: fc.record({ target, except: text }),
@@ -82,7 +75,6 @@ export const ANSWERS: Partial<Record<CallRequest['type'], fc.Arbitrary<unknown>>
     }),
   ),
   admin: bytes,
-  migration: name.map((guest) => JSON.stringify({ guest })),
   compareVolumes: few(
     fc.record({
       verdict: fc.constantFrom(...VERDICTS),

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
-import { NEVER } from 'rxjs';
+import { dwcp } from '#wire';
 import { actorsByNode, type NodeActors } from '../../src/actors/assembly/node-actors.ts';
+import { Causes, type KnownCause } from '../../src/actors/view/causes.ts';
+import { MigrationCalls } from '../../src/actors/vms/migration-calls.ts';
 import { MigrationForwarder } from '../../src/agent/admin/forwarding.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
@@ -10,32 +11,48 @@ import { NO_RULES } from '../../src/ports/placement.ts';
 import { type Completion, DwcpError, failed } from '../../src/util/errors.ts';
 import { PendingCalls } from '../../src/util/pending-calls.ts';
 import { toPromise } from '../../src/util/promised.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
-for (const options of [{ hint: 'Free some memory.' }, {}]) {
-  test(`a peer gets a copy of a migration's error ${options.hint ? 'with' : 'without'} a hint`, async () => {
-    const error = new DwcpError('ERR_DWCP_NO_ROOM', '"b" lacks memory', options);
-    const node = {
-      id: 'a',
-      group: () => ({ consensus: { engine: 'raft' }, cluster: { identity: 'cluster' } }),
-      placement: { attribute: () => {} },
-      migrate: () => ({ id: 'm1', progress$: NEVER, done: Promise.reject(error) }),
-    } as unknown as DwcpNode;
-    const actors = { vms: {} } as NodeActors;
-    actorsByNode.set(node, actors);
-    new MigrationForwarder(node);
-    const serve = (method: string, message: Uint8Array): Promise<Uint8Array> => {
-      const request = { type: 'admin', method, message, operator: 'root' } as const;
-      return toPromise((done) => actors.vms.serveForwardedAdminRequest(request, done));
+const random = { bytes: (count: number) => new Uint8Array(count) };
+
+function refusingActor(error: DwcpError): object {
+  const tell = ({ done }: { done: Completion<never> }): string => {
+    done(failed(error));
+    return 'accepted';
+  };
+  return { tell };
+}
+
+for (const hint of ['Free some memory.', '']) {
+  test(`a host of 0.3.0 gets a migration's error ${hint ? 'with' : 'without'} a hint as its call's, and a later one in the report`, async () => {
+    const error = new DwcpError('ERR_DWCP_NO_ROOM', '"b" lacks memory', hint ? { hint } : {});
+    const view = { causes: new Causes(), migrations: new Map() };
+    const calls = new MigrationCalls(
+      { self: 'a', node: refusingActor(error), random, view } as never,
+      { group: () => ({ consensus: { engine: 'raft' } }) } as never,
+    );
+    const serve = (
+      method: string,
+      message: Uint8Array,
+      cause?: KnownCause,
+    ): Promise<Uint8Array> => {
+      const request = { type: 'admin', method, message, operator: 'root', cause } as const;
+      return toPromise((done) => runStepsWithoutClock(calls.answer(request), done));
     };
     const message = adminMethods.migrate.requestSerialize({ guest: 'web', to: 'b' });
-    await assert.rejects(serve('stopVm', message), /a forwarded request: Invalid option/);
+    await assert.rejects(serve('stopVm', message), /takes no forwarded request stopVm/);
     const key = await serve('migrate', message);
-    await nextTurn();
+    assert.deepEqual(view.causes.ofMigration(Buffer.from(key).toString()), {
+      via: 'command',
+      by: 'root',
+    });
     await assert.rejects(serve('follow', key), (thrown) => {
       assert.deepEqual(thrown, error);
       assert.notEqual(thrown, error);
       return true;
     });
+    const report = dwcp.MigrationReport.decode(await serve('follow', key, { via: 'command' }));
+    assert.deepEqual([report.error?.code, report.error?.hint], [error.code, hint]);
   });
 }
 
@@ -45,16 +62,14 @@ test('a migration that breaks a rule is not passed on, because its source may ru
     group: () => ({ consensus: { engine: 'raft' } }),
     owners: () => [{ vm: 'web', owner: 'b' }],
     guests: () => [],
+    placement: { attribute: () => {} },
   } as unknown as DwcpNode;
   const error = new DwcpError('ERR_DWCP_PLACEMENT', 'the wrong region');
-  const tell = ({ done }: { done: Completion<never> }): string => {
-    done(failed(error));
-    return 'accepted';
-  };
   const rules = new Map([['web', { ...NO_RULES, requires: { region: ['eu'] } }]]);
   actorsByNode.set(node, {
     calls: new PendingCalls(),
-    placement: { rules, actor: { tell } },
+    placement: { rules, actor: refusingActor(error) },
+    random,
     vms: { call: () => assert.fail('nothing is passed on') },
   } as unknown as NodeActors);
   const { requestSerialize, requestDeserialize } = adminMethods.migrate;
@@ -70,14 +85,19 @@ test('a migration is not passed on to a source of 0.3.0 that would ignore one of
     group: () => ({ consensus: { engine: 'raft' } }),
     owners: () => [{ vm: 'web', owner: 'b' }],
     guests: () => [],
-    peers: () => [{ id: 'b', connected: true }],
+    placement: { attribute: () => {} },
   } as unknown as DwcpNode;
   const asked: string[] = [];
   const call = (_: string, { method }: { method: string }, done: Completion<never>) => {
     asked.push(method);
     done(failed(new DwcpError('ERR_DWCP_USAGE', 'a forwarded request: method: Invalid option')));
   };
-  actorsByNode.set(node, { calls: new PendingCalls(), vms: { call } } as unknown as NodeActors);
+  actorsByNode.set(node, {
+    calls: new PendingCalls(),
+    vms: { call },
+    random,
+    view: { links: new Set(['b']) },
+  } as unknown as NodeActors);
   const { requestSerialize, requestDeserialize } = adminMethods.migrate;
   const known = requestDeserialize(requestSerialize({ guest: 'web', to: 'c' }));
   const request = { ...known, ofALaterRelease: true };

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Encodable } from '../../src/agent/admin/messages.ts';
+import type { Encodable } from '../../src/actors/admin-wire/messages.ts';
 import { adminMethods, type MethodName, type Response } from '../../src/agent/admin/methods.ts';
 import {
   forecastFromWire,

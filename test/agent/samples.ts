@@ -37,7 +37,6 @@ export const RECEIPT: MigrationReceipt = {
   restarts: 1,
   heldPages: 5,
   indexedBytes: 16384,
-  isStopped: false,
   referencedBytes: 8192,
   transport: 'rdma',
   transportFallback: null,

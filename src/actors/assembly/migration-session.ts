@@ -48,14 +48,14 @@ export function startMigration(
     const remote = yield* findRemoteMigration(node, vm, migrationId);
     if (isCancelled || hasEnded) throw new DwcpError('ERR_DWCP_CANCELLED', 'nobody waits any more');
     steer = (verb) =>
-      run<unknown>(node, remote?.ask(verb) ?? vms.migrationCalls.steer(verb, migrationId));
+      runOnNode<unknown>(node, remote?.steer(verb) ?? vms.migrationCalls.steer(verb, migrationId));
     onSourceFound();
     if (remote === null) {
       view.progressOf(migrationId).subscribe(progress$);
       return yield* vms.migrationCalls.migrate(vm, migrationId, accepted);
     }
-    const receipt = yield* remote.migrate(accepted, {
-      onStatus: (status) => progress$.next(status),
+    const receipt = yield* remote.follow(yield* remote.begin(vm, accepted), {
+      onProgress: (progress) => progress$.next(progress),
       isCancelled: () => isCancelled,
       isAbandoned: () => hasEnded,
     });
@@ -73,7 +73,7 @@ export function startMigration(
     await steer?.('cutover');
   };
   const begin = (): Promise<MigrationReceipt> =>
-    run(node, migrate(), { signal: searchForSource.signal });
+    runOnNode(node, migrate(), { signal: searchForSource.signal });
   const done = runCancellable(begin, { signal, timeoutMs }, cancel);
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.
@@ -101,13 +101,17 @@ export function checkMove(
     const { migrationId } = newMigrationIds(node.random);
     const [vm, accepted] = [validateGuestName(guestName), validateMigrateOptions(options)];
     const remote = yield* findRemoteMigration(node, vm, migrationId);
-    return yield* remote?.check(accepted) ??
+    return yield* remote?.check(vm, accepted) ??
       node.vms.migrationCalls.check(vm, migrationId, accepted);
   }
-  return run(node, check(), { signal, timeoutMs });
+  return runOnNode(node, check(), { signal, timeoutMs });
 }
 
-function run<T>({ calls }: NodeActors, steps: Steps<T>, options?: CallOptions): Promise<T> {
+export function runOnNode<T>(
+  { calls }: NodeActors,
+  steps: Steps<T>,
+  options?: CallOptions,
+): Promise<T> {
   return calls.begin((done) => runStepsWithoutClock(steps, done), options);
 }
 

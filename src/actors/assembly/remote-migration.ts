@@ -1,43 +1,37 @@
-/** A migration whose source is another host. This host names it, and asks for its state until it ends. */
+/** A migration whose source is another host. This host asks for its state until it ends. */
 
-import { z } from 'zod';
-import type { MigrateOptions, MigrationReceipt, MigrationStatus, MoveCheck } from '../../api.ts';
+import { type admin, dwcp } from '#wire';
+import type { MigrateOptions, MigrationProgress, MigrationReceipt, MoveCheck } from '../../api.ts';
 import type { Guarded } from '../../ports/lease.ts';
 import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
-import { type MigrationRequest, trustsPeers } from '../../protocols/vms/procedure.ts';
+import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { hostOfStoppedVm } from '../../protocols/vms/stopped/host.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { readJson } from '../../util/input/json.ts';
-import { call, type Steps, sleep, tryCall, trySteps } from '../../util/steps.ts';
+import { attempt, call, type Steps, sleep, tryCall, trySteps } from '../../util/steps.ts';
+import { decode, encode } from '../admin-wire/messages.ts';
+import {
+  migrateRequestToWire,
+  moveCheckFromWire,
+  progressFromWire,
+  receiptFromWire,
+} from '../admin-wire/migration-wire.ts';
+import { errorFromWire } from '../call-wire.ts';
 import { tellOrFail } from '../calls.ts';
 import { pickKnownMigrateOptions } from '../options/accept.ts';
-import { errorOf } from '../view/view.ts';
-import type { MigrationReport } from '../vms/migration-calls.ts';
+import type { MigrationMethod } from '../vms/migration-calls.ts';
 import type { NodeActors } from './node-actors.ts';
 
 const POLL_INTERVAL_MS = 200;
 /** How long the source may be unreachable, as while its agent restarts. */
 const SILENCE_US_MAX = 60_000_000;
 
-/** This host reads only these fields, and passes the others on to its program. */
-const reportSchema = z.object({
-  status: z.looseObject({ phase: z.string() }).nullable(),
-  receipt: z.looseObject({ migrationId: z.string() }).nullable(),
-  error: z
-    .object({
-      code: z.string().startsWith('ERR_DWCP_'),
-      message: z.string(),
-      hint: z.string().nullable(),
-    })
-    .nullable(),
-});
-const checkSchema = z.looseObject({ guest: z.string() });
+type WireReport = admin.MigrateEvent & { readonly error: admin.Problem | null };
 
 export interface MigrationFollower {
-  readonly onStatus: (status: MigrationStatus) => void;
+  readonly onProgress: (progress: MigrationProgress) => void;
   readonly isCancelled: () => boolean;
-  /** Nobody waits for the result any more, because this node has stopped. */
+  /** Nobody waits for the result any more. The migration goes on. */
   readonly isAbandoned: () => boolean;
 }
 
@@ -47,88 +41,102 @@ export function* findRemoteMigration(
   vm: string,
   migrationId: string,
 ): Steps<RemoteMigration | null> {
-  const { ownership, view, placement } = node;
+  const { ownership, view } = node;
   const { knowledge } = node.vms;
   if (view.guests.has(vm) || !trustsPeers(knowledge)) return null;
   // Without a quorum the local copy will do, because the source checks everything again.
   if (ownership.confirmCurrent) yield* tryCall<boolean>((done) => ownership.confirmCurrent?.(done));
   const source = ownership.get(vm)?.owner ?? hostOfStoppedVm(vm, knowledge);
   if (source === null || source === knowledge.self) return null;
-  // A large cluster opens links on demand, which a survey does.
-  if (!view.links.has(source))
-    yield* tryCall((done) => tellOrFail(placement.actor, { type: 'survey', done }, done));
+  yield* openLinkTo(node, source);
+  // The program already has the migration's id, and 0.3.0 would choose another.
   if (node.vms.protocolVersionOf(source) !== PROTOCOL_VERSION_OF_0_3_0)
-    return new RemoteMigration(node, source, vm, migrationId);
+    return new RemoteMigration(node, source, migrationId);
   const what = `"${vm}" is on "${source}", whose dwcp 0.3.0 takes no migrations from another host's program`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Make the call there, or upgrade that host.',
   });
 }
 
+/** A large cluster opens links on demand, which a survey does. */
+export function* openLinkTo({ view, placement }: NodeActors, host: string): Steps<void> {
+  if (!view.links.has(host))
+    yield* tryCall((done) => tellOrFail(placement.actor, { type: 'survey', done }, done));
+}
+
 export class RemoteMigration {
   readonly #node: NodeActors;
   readonly #source: string;
-  readonly #vm: string;
   readonly #migrationId: string;
+  readonly #operator: string | undefined;
 
-  constructor(node: NodeActors, source: string, vm: string, migrationId: string) {
+  /** A program has no `operator`. */
+  constructor(node: NodeActors, source: string, migrationId: string, operator?: string) {
     this.#node = node;
     this.#source = source;
-    this.#vm = vm;
     this.#migrationId = migrationId;
+    this.#operator = operator;
   }
 
-  *check(options: MigrateOptions): Steps<MoveCheck> {
-    return this.#parse<MoveCheck>(checkSchema, yield* this.ask('check', options));
+  *check(vm: string, options: MigrateOptions): Steps<MoveCheck> {
+    const answer = yield* this.#ask('checkMove', requestOf(vm, options));
+    return moveCheckFromWire(this.#decode(dwcp.AdminMoveCheck, answer));
   }
 
-  *migrate(
-    options: MigrateOptions & Guarded,
-    follower: MigrationFollower,
-  ): Steps<MigrationReceipt> {
-    const { clock } = this.#node.vms;
-    yield* this.ask('begin', options);
+  /** Returns the key for `follow`, as `cutover` does. */
+  begin(vm: string, options: MigrateOptions & Guarded): Steps<Uint8Array> {
+    return this.#ask('migrate', requestOf(vm, options), options);
+  }
+
+  steer(method: 'cancel' | 'cutover'): Steps<Uint8Array> {
+    return this.#ask(method, encode(dwcp.AdminCancelRequest, { migrationId: this.#migrationId }));
+  }
+
+  *follow(key: Uint8Array, follower: MigrationFollower): Steps<MigrationReceipt> {
+    const { vms } = this.#node;
+    const { clock } = vms;
+    // 0.3.0 fails the call with the migration's own error.
+    const mayAskAgain = vms.protocolVersionOf(this.#source) !== PROTOCOL_VERSION_OF_0_3_0;
     let answeredUs = clock.nowUs();
     while (!follower.isAbandoned()) {
       // A cancellation is repeated, because a broken link may have lost it.
-      const answer = yield* trySteps(this.ask(follower.isCancelled() ? 'cancel' : 'follow'));
+      if (follower.isCancelled()) yield* trySteps(this.steer('cancel'));
+      const answer = yield* trySteps(this.#ask('follow', key));
       if (answer.ok) {
         answeredUs = clock.nowUs();
-        const { status, receipt, error } = this.#parse<MigrationReport>(reportSchema, answer.value);
-        if (status !== null) follower.onStatus(status);
-        if (error !== null) throw errorOf(error);
-        if (receipt !== null) return receipt;
-      } else if (!answer.error.isRetryable) throw answer.error;
+        const { progress, receipt, error } = this.#decode<WireReport>(
+          dwcp.MigrationReport,
+          answer.value,
+        );
+        if (progress) follower.onProgress(progressFromWire(progress));
+        if (receipt) return receiptFromWire(receipt);
+        if (error) throw errorFromWire(error.code, error.message, error.hint);
+      } else if (!answer.error.isRetryable || !mayAskAgain) throw answer.error;
       else if (clock.nowUs() - answeredUs > SILENCE_US_MAX) break;
       yield* sleep(clock, POLL_INTERVAL_MS);
     }
-    const what = `"${this.#source}" has stopped answering during the migration of "${this.#vm}", which may still go on`;
+    const what = `"${this.#source}" has stopped answering during the migration, which may still go on`;
     throw new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
       hint: 'See where the VM is with: dwcp vm list --all',
     });
   }
 
-  ask(verb: MigrationRequest['verb'], options?: MigrateOptions & Guarded): Steps<string> {
+  #ask(method: MigrationMethod, message: Uint8Array, { ifHeld }: Guarded = {}): Steps<Uint8Array> {
     const { vms, view } = this.#node;
     const migrationId = this.#migrationId;
-    const optionsJson = options
-      ? JSON.stringify({ ...pickKnownMigrateOptions(options), ifHeld: options.ifHeld })
-      : '';
-    const cause = view.causes.ofMigration(migrationId);
-    const request = {
-      type: 'migration',
-      verb,
-      vm: this.#vm,
-      migrationId,
-      optionsJson,
-      cause,
-    } as const;
+    const asker = { operator: this.#operator, cause: view.causes.ofMigration(migrationId), ifHeld };
+    const request = { type: 'admin', method, message, migrationId, ...asker } as const;
     return call((done) => vms.call(this.#source, request, done));
   }
 
-  #parse<T>(schema: z.ZodType, json: string): T {
-    const parsed = schema.safeParse(readJson(json));
-    if (parsed.success) return parsed.data as T;
+  #decode<T>(type: Parameters<typeof decode>[0], bytes: Uint8Array): T {
+    const decoded = attempt(() => decode<T>(type, bytes));
+    if (decoded.ok) return decoded.value;
     throw protocolViolation(`the answer of ${this.#source} about a migration is malformed`);
   }
+}
+
+function requestOf(vm: string, options: MigrateOptions): Uint8Array {
+  const request = migrateRequestToWire(vm, pickKnownMigrateOptions(options));
+  return encode(dwcp.AdminMigrateRequest, request);
 }

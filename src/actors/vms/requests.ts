@@ -2,13 +2,7 @@
 
 import { z } from 'zod';
 import type { EventKind } from '../../ports/events.ts';
-import {
-  type FenceProof,
-  type FindWritersRequest,
-  MIGRATION_VERBS,
-  type MigrationRequest,
-  type VmRequest,
-} from '../../protocols/vms/procedure.ts';
+import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import type { AnswerTo } from '../call-wire.ts';
 import { causeSchema } from '../events/schemas.ts';
@@ -17,12 +11,9 @@ import { amount, leaseSchema, name, optional, vmNameSchema } from '../schemas.ts
 import type { KnownCause } from '../view/causes.ts';
 import { writersSchema, writtenVolumesSchema } from './writers/schemas.ts';
 
-/** An operator's request, which one agent passes on to another. */
+/** A request of an operator or a program, in a message of the admin service. */
 export type ForwardedRequest = z.output<typeof forwardedRequestSchema>;
-export type VmCallRequest =
-  | ((VmRequest | MigrationRequest) & WithCause)
-  | FindWritersRequest
-  | ForwardedRequest;
+export type VmCallRequest = (VmRequest & WithCause) | FindWritersRequest | ForwardedRequest;
 export type VmAnswerTo<R extends VmCallRequest> = AnswerTo<R, typeof VM_CALLS.answerSchemas>;
 
 export interface WithCause {
@@ -47,9 +38,12 @@ const forwardedRequestSchema = z.object({
   type: z.literal('admin'),
   method: name,
   message: forwardedMessageSchema,
-  operator: operatorName,
-  /** Absent from 0.3.0. */
-  via: z.enum(['command', 'webUi']).optional().catch(undefined),
+  /** Absent from a program's request. */
+  operator: optional(operatorName),
+  /** 0.3.0 neither sends nor reads these. */
+  migrationId: optional(z.string().refine(isMigrationId)),
+  cause: optional(causeSchema),
+  ifHeld: optional(leaseSchema),
 });
 
 const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
@@ -79,14 +73,6 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     starter: name,
     disks: writtenVolumesSchema,
     wantsRefusal: z.boolean().optional(),
-  }),
-  z.object({
-    type: z.literal('migration'),
-    verb: z.enum(MIGRATION_VERBS),
-    vm: vmNameSchema,
-    migrationId: z.string().refine(isMigrationId),
-    optionsJson: z.string(),
-    cause: optional(causeSchema),
   }),
   z.object({ type: z.literal('resume'), vm: vmNameSchema, epoch: amount }),
   z.object({
@@ -125,7 +111,6 @@ export const VM_CALLS = {
     fence: fenceProofSchema,
     findWriters: writersSchema,
     admin: forwardedMessageSchema,
-    migration: z.string().startsWith('{'),
   },
 };
 

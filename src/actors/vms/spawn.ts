@@ -171,7 +171,7 @@ export class VmSubsystem {
       run,
       call: this.call.bind(this),
     });
-    this.migrationCalls = new MigrationCalls(dependencies);
+    this.migrationCalls = new MigrationCalls(dependencies, this.knowledge);
     this.startChecks = new HostStartChecks(dependencies, this.#definitions, this);
     const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
@@ -298,12 +298,13 @@ export class VmSubsystem {
   }
 
   #servePeer(request: VmCallRequest, done: Completion<unknown>): void {
-    if (request.type === 'admin') return this.serveForwardedAdminRequest(request, done);
+    if (request.type === 'admin') {
+      if (request.operator !== undefined) return this.serveForwardedAdminRequest(request, done);
+      return runStepsWithoutClock(this.migrationCalls.answer(request), done);
+    }
     const refusal = untrustedPeerRefusal(request, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
-    if (request.type === 'migration')
-      runStepsWithoutClock(this.migrationCalls.answer(request), done);
-    else if (request.type === 'findWriters')
+    if (request.type === 'findWriters')
       runSteps(this.#dependencies.clock, this.writers.finder.answer(request), done);
     else this.#serve(request, done);
   }

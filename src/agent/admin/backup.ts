@@ -7,10 +7,10 @@ import { pipeline } from 'node:stream/promises';
 import { StringDecoder } from 'node:string_decoder';
 import type { Client, ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { admin } from '#wire';
+import type { Encodable } from '../../actors/admin-wire/messages.ts';
 import { awaitOwnEventLoopTurn } from '../../hypervisors/host/own-turn.ts';
 import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { Encodable } from './messages.ts';
 import { adminMethods } from './methods.ts';
 
 type BackupPart = Encodable<admin.BackupPart>;

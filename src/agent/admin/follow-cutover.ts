@@ -2,10 +2,12 @@
  * Cuts a held migration over and follows it through the node's events. Its `MigrationSession`
  * belongs to whoever started it, and is lost when the agent restarts.
  */
+
 import { filter, firstValueFrom, map, ReplaySubject } from 'rxjs';
+import { errorOf } from '../../actors/view/view.ts';
+import { reportOfStatus } from '../../actors/vms/migration-calls.ts';
 import type { DwcpNode, MigrationSession } from '../../api/node.ts';
 import type { MigrationReceipt, MigrationStatus } from '../../api.ts';
-import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 
 export type FollowedMigration = Pick<MigrationSession, 'progress$' | 'done'>;
 
@@ -21,19 +23,13 @@ export function followCutover(node: DwcpNode, migrationId: string): FollowedMigr
     .subscribe(progress$);
   const done = node
     .cutover(migrationId)
-    .then(() => firstValueFrom(progress$.pipe(filter(isCutoverOver))))
-    .then(receiptOrThrow)
+    .then(() => firstValueFrom(progress$.pipe(map(receiptOrThrow), filter(Boolean))))
     .finally(() => subscription.unsubscribe());
   return { progress$, done };
 }
 
-function isCutoverOver({ phase, hold, receipt }: MigrationStatus): boolean {
-  const isHeldAgain = hold?.isCuttingOver === false && hold.problem !== null;
-  return receipt !== null || phase === 'failed' || phase === 'cancelled' || isHeldAgain;
-}
-
-function receiptOrThrow({ receipt, error, hold, reason }: MigrationStatus): MigrationReceipt {
-  if (receipt !== null) return receipt;
-  const { code = 'ERR_DWCP_CANCELLED', message = reason, hint } = hold?.problem ?? error ?? {};
-  throw new DwcpError(code as ErrorCode, message, hint ? { hint } : {});
+function receiptOrThrow(status: MigrationStatus): MigrationReceipt | null {
+  const { receipt, error } = reportOfStatus(status, true);
+  if (error !== null) throw errorOf(error);
+  return receipt;
 }

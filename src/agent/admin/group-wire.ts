@@ -3,17 +3,17 @@
  * messages.
  */
 import { type admin, dwcp } from '#wire';
-import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
-import type { GroupChange, GroupMember, GroupView } from '../../api.ts';
-import type { GroupConsensus } from '../../ports/group/group.ts';
-import { DwcpError } from '../../util/errors.ts';
 import {
   defaultMessage,
   type Encodable,
   emptyAsNull,
   narrowToUnions,
   omitEmpty,
-} from './messages.ts';
+} from '../../actors/admin-wire/messages.ts';
+import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
+import type { GroupChange, GroupMember, GroupView } from '../../api.ts';
+import type { GroupConsensus } from '../../ports/group/group.ts';
+import { DwcpError } from '../../util/errors.ts';
 
 export function membersToWire(members: readonly GroupMember[]): Encodable<admin.GroupMembers> {
   return {

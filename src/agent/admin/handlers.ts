@@ -4,6 +4,8 @@ import type { X509Certificate } from 'node:crypto';
 import type { ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { Logger } from 'pino';
 import type { AdminRpcs, admin } from '#wire';
+import type { Encodable } from '../../actors/admin-wire/messages.ts';
+import { migrationToWire, progressToWire } from '../../actors/admin-wire/migration-wire.ts';
 import { actorsOf } from '../../actors/assembly/node-actors.ts';
 import { validateGuestName } from '../../actors/options/accept.ts';
 import type { DwcpNode } from '../../api/node.ts';
@@ -31,9 +33,7 @@ import { catchUp, listEvents } from './events.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
-import type { Encodable } from './messages.ts';
 import type { MethodName, Reply, Request } from './methods.ts';
-import { migrationToWire, progressToWire } from './migration-wire.ts';
 import { forecastToWire, goalFromWire, rulesFromWire, specFromWire } from './plan-wire.ts';
 import { answerRecovery, type RecoveryService } from './recovery.ts';
 import { answerChangeSetting, answerListSettings } from './settings.ts';
@@ -131,8 +131,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
     listGuests: () => ({ guests: node.guests() }),
-    listMigrateOptions: (request, operator) =>
-      migrations.callOn(null, 'listMigrateOptions', request, operator),
+    listMigrateOptions: (_, operator) => migrations.readFrom(null, 'listMigrateOptions', operator),
     listMigrations: () => ({
       migrations: node.migrations().map(migrationToWire),
     }),
@@ -205,7 +204,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       unmanaged: await node.domains.local('unmanaged'),
     }),
     listUnmanagedDomains: (request, operator) =>
-      migrations.callOn(request.host, 'listUnmanagedDomains', request, operator),
+      migrations.readFrom(request.host, 'listUnmanagedDomains', operator),
     listReportedDomains: () => ({ json: JSON.stringify(node.domains.unmanaged()) }),
     adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
       const domainOptions = {

@@ -1,6 +1,6 @@
 /** The gRPC service definition, for the client and the server. It follows `proto/admin.proto`. */
 import { type AdminRpcs, adminRpcs } from '#wire';
-import { decode, type Encodable, encode } from './messages.ts';
+import { decode, type Encodable, encode } from '../../actors/admin-wire/messages.ts';
 
 /** The name of an RPC, with a small first letter. */
 export type MethodName = keyof AdminRpcs;

@@ -1,5 +1,13 @@
 /** Converts placement plans between the node's types and the admin service's messages. */
 import { type admin, dwcp } from '#wire';
+import {
+  defaultMessage,
+  type Encodable,
+  emptyAsNull,
+  narrowToUnions,
+  omitEmpty,
+} from '../../actors/admin-wire/messages.ts';
+import { problemFromWire } from '../../actors/admin-wire/migration-wire.ts';
 import type {
   GroupMoves,
   HostRefusal,
@@ -12,14 +20,6 @@ import type {
 } from '../../ports/placement.ts';
 import type { VmSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
-import {
-  defaultMessage,
-  type Encodable,
-  emptyAsNull,
-  narrowToUnions,
-  omitEmpty,
-} from './messages.ts';
-import { problemFromWire } from './migration-wire.ts';
 
 /** Does not validate the goal; the node does. */
 export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): PlanGoal {

@@ -1,5 +1,17 @@
 /** Converts an agent's status between the node's types and the admin service's messages. */
 import { type admin, dwcp } from '#wire';
+import {
+  defaultMessage,
+  type Encodable,
+  emptyAsNull,
+  narrowToUnions,
+  omitEmpty,
+} from '../../actors/admin-wire/messages.ts';
+import {
+  migrationFromWire,
+  migrationToWire,
+  problemFromWire,
+} from '../../actors/admin-wire/migration-wire.ts';
 import type {
   ContentCacheCounters,
   GroupView,
@@ -17,14 +29,6 @@ import type { VmSurvival } from '../../ports/vms.ts';
 import type { Health } from '../health.ts';
 import type { VmProblem } from '../vm-problems.ts';
 import { groupFromWire } from './group-wire.ts';
-import {
-  defaultMessage,
-  type Encodable,
-  emptyAsNull,
-  narrowToUnions,
-  omitEmpty,
-} from './messages.ts';
-import { migrationFromWire, migrationToWire, problemFromWire } from './migration-wire.ts';
 
 /** The response of the `Status` call. */
 export interface AgentStatus {

@@ -4,13 +4,13 @@
  */
 import { filter, firstValueFrom } from 'rxjs';
 import { z } from 'zod';
+import { migrateRequestToWire } from '../../actors/admin-wire/migration-wire.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { MigrationProgress } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { FollowedMigration } from '../admin/follow-cutover.ts';
 import type { MigrationForwarder } from '../admin/forwarding.ts';
 import { adminMethods } from '../admin/methods.ts';
-import { migrateRequestToWire } from '../admin/migration-wire.ts';
 import type { WebUiAction } from './permissions.ts';
 
 export type Action =

@@ -127,18 +127,6 @@ export interface FindWritersRequest {
   readonly wantsRefusal?: boolean | undefined;
 }
 
-export const MIGRATION_VERBS = ['check', 'begin', 'follow', 'cutover', 'cancel'] as const;
-
-/** A program's call about the migration of a VM that is on the receiver. */
-export interface MigrationRequest {
-  readonly type: 'migration';
-  readonly verb: (typeof MIGRATION_VERBS)[number];
-  readonly vm: string;
-  readonly migrationId: string;
-  /** The options, with any lease. Empty unless the verb is `check` or `begin`. */
-  readonly optionsJson: string;
-}
-
 export interface BootRequest extends BootConsent {
   readonly type: 'start';
   readonly vm: string;

@@ -17,7 +17,6 @@ import {
   type BootRequest,
   type FindWritersRequest,
   type HostKnowledge,
-  type MigrationRequest,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -36,7 +35,7 @@ import { AttestFencing, DropHeldCopies, FenceForPeer, Takeover } from './takeove
  * request may be served.
  */
 export function untrustedPeerRefusal(
-  { type, vm }: VmRequest | FindWritersRequest | MigrationRequest,
+  { type, vm }: VmRequest | FindWritersRequest,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   const isVerifiedLocally =

@@ -52,7 +52,10 @@ export function migrateOptionsFromWire(wire: admin.MigrateRequest): MigrateOptio
 }
 
 export function moveCheckFromWire(wire: admin.MoveCheck): MoveCheck {
-  return { ...omitEmpty(wire, 'notes'), memory: wire.memory === 'direct' ? 'direct' : 'stream' };
+  return {
+    ...omitEmpty(wire, 'notes', 'isStopped'),
+    memory: wire.memory === 'direct' ? 'direct' : 'stream',
+  };
 }
 
 export function problemFromWire(wire: admin.Problem | null): Problem | null {
@@ -77,7 +80,7 @@ export function progressFromWire(wire: admin.Progress): MigrationProgress {
 export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
   return narrowToUnions({
     ...emptyAsNull(
-      omitEmpty(wire, 'missedDowntimeLimitMs'),
+      omitEmpty(wire, 'missedDowntimeLimitMs', 'isStopped'),
       'transport',
       'transportFallback',
       'memory',

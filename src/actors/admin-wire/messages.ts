@@ -20,13 +20,13 @@ export function encode(type: MessageClass, message: object): Buffer {
   return Buffer.from(type.encode(message as never).finish());
 }
 
-export function decode(type: MessageClass, bytes: Uint8Array): object {
-  return toPlainObject(type.decode(bytes)) as object;
+export function decode<T>(type: MessageClass, bytes: Uint8Array): T {
+  return toPlainObject(type.decode(bytes)) as T;
 }
 
 /** Stands in for an absent message of this class: every field has its default. */
 export function defaultMessage<T>(type: MessageClass): T {
-  return decode(type, new Uint8Array()) as T;
+  return decode(type, new Uint8Array());
 }
 
 /** The generated classes keep each field's default on their prototype, where a spread misses it. */
