@@ -1,6 +1,8 @@
 /** Decodes a configuration file that an editor saved as UTF-8 or UTF-16. */
+
 import { type Document, isScalar, parseDocument, visit, YAMLMap } from 'yaml';
 import { DwcpError } from '../util/errors.ts';
+import { isJsonObject } from '../util/input/json.ts';
 
 /** Throws `ERR_DWCP_CONFIG`, naming the line, for bytes that are neither UTF-8 nor UTF-16. */
 export function decodeConfigText(bytes: Uint8Array, source: string): string {
@@ -37,12 +39,8 @@ function describeInvalidUtf8(bytes: Uint8Array): string {
 export function withoutNullValues(document: Record<string, unknown>): Record<string, unknown> {
   const entries = Object.entries(document).filter(([, value]) => value !== null);
   return Object.fromEntries(
-    entries.map(([key, value]) => [key, isMap(value) ? withoutNullValues(value) : value]),
+    entries.map(([key, value]) => [key, isJsonObject(value) ? withoutNullValues(value) : value]),
   );
-}
-
-function isMap(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** `dwcp init` writes these sections, and scripts that are older than that append their own. */

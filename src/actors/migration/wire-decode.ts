@@ -26,7 +26,7 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import { describeInvalid } from '../../util/input/invalid.ts';
-import { readJson } from '../../util/input/json.ts';
+import { isJsonObject, readJson } from '../../util/input/json.ts';
 import { described, guestName } from '../../util/input/schemas.ts';
 import { describeIssue, mainIssueOf, PARSE_OPTIONS } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
@@ -263,7 +263,7 @@ function decodePeerError(code: string, message: string, hint: string): DwcpError
 
 function readJsonField(text: string, name: string): object {
   const value = text.length <= JSON_FIELD_BYTES_MAX ? readJson(text) : null;
-  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value;
+  if (isJsonObject(value)) return value;
   throw invalidMessageError(describeInvalid(name, text));
 }
 

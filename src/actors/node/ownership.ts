@@ -16,6 +16,7 @@ import type {
 import {
   localProcessVerdict,
   otherClusterProcessVerdict,
+  ownerQuery,
 } from '../../protocols/ownership/custody.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { isGuestName } from '../../util/input/name.ts';
@@ -195,11 +196,7 @@ export class NodeOwnership {
     // `StoppedVmSettler` asks for itself.
     if (this.#guestsAwaitingOwnerQuery.has(guest) || guest.stopped) return;
     this.#guestsAwaitingOwnerQuery.add(guest);
-    // Query the owner by proposing an `unregister` with epoch 0: no VM has that epoch, so it
-    // changes nothing, but the answer names the owner. Asking with a `register` would instead bring
-    // back a VM that was stopped on another host.
-    const vm = guest.reference.name;
-    this.#queryOwner(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
+    this.#queryOwner(guest, ownerQuery(guest.reference.name, this.#options.id), context);
   }
 
   onOwnershipConfirmation(

@@ -52,18 +52,22 @@ export function* restoreSnapshots(domain: Domain): Steps<void> {
   const { host, id } = domain;
   if (!host.snapshots.has(id.uuid)) return;
   const stored = yield* call<readonly Snapshot[]>((done) => host.snapshots.read(id.uuid, done));
-  const existingSnapshots = yield* listSnapshots(domain);
-  for (const snapshot of stored) {
-    if (
-      existingSnapshots.some(({ kind, name }) => kind === snapshot.kind && name === snapshot.name)
-    )
-      continue;
+  for (const snapshot of missingFrom(yield* listSnapshots(domain), stored)) {
     const defined = yield* tryCall<void>((done) =>
       domain.ask((libvirt, next) => libvirt.defineSnapshot(id, snapshot, next), done),
     );
     if (!defined.ok) throw snapshotRestoreError(id, snapshot, defined.error);
   }
   host.snapshots.remove(id.uuid);
+}
+
+export function missingFrom(
+  known: readonly Snapshot[],
+  others: readonly Snapshot[],
+): readonly Snapshot[] {
+  return others.filter(
+    ({ kind, name }) => !known.some((each) => each.kind === kind && each.name === name),
+  );
 }
 
 function listSnapshots(domain: Domain): Steps<readonly Snapshot[]> {

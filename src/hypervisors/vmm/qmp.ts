@@ -3,10 +3,12 @@
  * its command's id, and events arrive in between. All buffers are bounded, in case QEMU is broken
  * or hostile.
  */
+
 import { connect, type Socket } from 'node:net';
 import { sockets } from '../../native.ts';
 import type { QmpEvent } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { isJsonObject } from '../../util/input/json.ts';
 import { toPromise } from '../../util/promised.ts';
 import { readToEndAfterBrokenPipe } from '../../util/read-to-end.ts';
 import { descriptorOf } from '../../util/socket-descriptor.ts';
@@ -196,7 +198,7 @@ export class Qmp {
     else if ('QMP' in message) this.negotiateCapabilities();
     else if (typeof message['event'] === 'string') {
       const data = message['data'];
-      this.listener.onEvent({ name: message['event'], data: isObject(data) ? data : {} });
+      this.listener.onEvent({ name: message['event'], data: isJsonObject(data) ? data : {} });
     } else this.answer(message);
   }
 
@@ -213,7 +215,7 @@ export class Qmp {
       'return' in message
         ? succeeded(message['return'])
         : failed(commandFailedError(command, error));
-    const isFinal = outcome.ok || (isObject(error) && error['class'] === 'CommandNotFound');
+    const isFinal = outcome.ok || (isJsonObject(error) && error['class'] === 'CommandNotFound');
     if (isFinal && CONSTANT_QUERIES.has(command)) this.constantAnswers.set(command, outcome);
     pending.done(outcome);
   }
@@ -250,21 +252,17 @@ export class Qmp {
   }
 }
 
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
 function parseObject(line: string): Readonly<Record<string, unknown>> | null {
   try {
     const value: unknown = JSON.parse(line);
-    return isObject(value) ? value : null;
+    return isJsonObject(value) ? value : null;
   } catch {
     return null;
   }
 }
 
 function commandFailedError(command: string, error: unknown): DwcpError {
-  const why = isObject(error) ? `${error['class']}: ${error['desc']}` : 'no reason given';
+  const why = isJsonObject(error) ? `${error['class']}: ${error['desc']}` : 'no reason given';
   return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${command}: ${why}`, {
     hint: 'Fix the cause that QEMU names, then try again.',
   });

@@ -5,7 +5,7 @@
  * backup.
  */
 import type { VmHistory } from '../../ports/ownership/history.ts';
-import type { VmOwnership } from '../../ports/ownership/types.ts';
+import type { OwnershipCommand, VmOwnership } from '../../ports/ownership/types.ts';
 
 /** A host's local record that it runs no process for a VM under this ownership epoch. */
 export interface VmOffRecord {
@@ -143,4 +143,12 @@ export function otherClusterProcessVerdict(
   return history !== null && history.ranEpoch > 0 && history.lastOwner !== host
     ? 'kill'
     : 'register';
+}
+
+/**
+ * Changes nothing, because no VM has epoch 0, but its answer names the owner. Unlike a barrier, every
+ * release applies it. A `register` would bring back a VM that was stopped on another host.
+ */
+export function ownerQuery(vm: string, host: string): OwnershipCommand {
+  return { type: 'unregister', vm, host, epoch: 0 };
 }

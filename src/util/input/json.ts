@@ -12,3 +12,7 @@ export function readJson(json: string | Uint8Array): unknown {
     JSON.parse(typeof json === 'string' ? json : new TextDecoder().decode(json)),
   );
 }
+
+export function isJsonObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}

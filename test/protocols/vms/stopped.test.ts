@@ -31,7 +31,7 @@ test('every file that is neither declared nor proven shared is copied, unless th
 });
 
 test('a local disk is not left behind, a shared one is not copied, and none gets another path', () => {
-  assert.throws(() => copiedWith({ disks: 'shared' }), /"vda" \(\/vda\) is neither/);
+  assert.throws(() => copiedWith({ disks: 'shared' }), /"vda" writes to \/vda, which is not/);
   assert.throws(() => copiedWith({ diskChoices: { vdb: 'copy' } }), /is declared shared/);
   assert.throws(() => copiedWith({ diskChoices: { vda: '/new' } }), /can only go to \/vda/);
   assert.throws(() => copiedWith({ diskChoices: { vdc: 'copy' } }), /has no disk "vdc"/);

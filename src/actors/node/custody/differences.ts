@@ -1,4 +1,5 @@
 /** Carries out `dwcp vm resolve`, an operator's decision about a VM that arrived different. */
+
 import type { DifferenceDecision } from '../../../api.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import {
@@ -6,6 +7,7 @@ import {
   mayResumeDifferentVm,
 } from '../../../protocols/migration/difference.ts';
 import { recordKey } from '../../../protocols/migration/types.ts';
+import { ownerQuery } from '../../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
 import type { GuestTable } from '../guests.ts';
@@ -58,9 +60,9 @@ export class DifferenceResolver {
     const answered = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'resumeChecked', managed, done, outcome };
     });
-    // No VM has epoch 0, so this changes nothing, but its answer names the owner.
-    const query = { type: 'unregister', vm, host, epoch: 0 } as const;
-    context.effect(() => ownership.propose([query], OWNER_QUERY_TIMEOUT_MS, answered));
+    context.effect(() =>
+      ownership.propose([ownerQuery(vm, host)], OWNER_QUERY_TIMEOUT_MS, answered),
+    );
   }
 
   /** Any paused VM may be resumed, because its mark is lost if the agent dies before storing it. */

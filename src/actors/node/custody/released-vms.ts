@@ -4,7 +4,11 @@
  */
 
 import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership/types.ts';
-import { type ReleasedVmVerdict, releasedVmVerdict } from '../../../protocols/ownership/custody.ts';
+import {
+  ownerQuery,
+  type ReleasedVmVerdict,
+  releasedVmVerdict,
+} from '../../../protocols/ownership/custody.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ReleasedVmMessage } from '../messages.ts';
@@ -89,9 +93,9 @@ export class ReleasedVms<C extends Context> {
     const done = context.completion<OwnershipAnswer>(({ ok }) => {
       return { type: 'releasedQueried', vm, isLogCurrent: ok, onReleased };
     });
-    // No VM has epoch 0, so this changes nothing. Unlike a barrier, every release applies it.
-    const query = { type: 'unregister', vm, host, epoch: 0 } as const;
-    context.effect(() => ownership.propose([query], onReleased ? RELEASE_TIMEOUT_MS : null, done));
+    context.effect(() =>
+      ownership.propose([ownerQuery(vm, host)], onReleased ? RELEASE_TIMEOUT_MS : null, done),
+    );
   }
 
   #free(vm: string, context: C, onReleased?: () => void): void {

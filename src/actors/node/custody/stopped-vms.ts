@@ -5,6 +5,7 @@
 
 import type { Guest, StoppedGuest } from '../../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
+import { ownerQuery } from '../../../protocols/ownership/custody.ts';
 import { type Settlement, settlementOf } from '../../../protocols/vms/stopped/settlement.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
@@ -60,9 +61,8 @@ export class StoppedVmSettler {
 
   *#settle(vm: string, stopped: StoppedGuest, epoch: number): Steps<Settlement> {
     const { id: host, ownership } = this.#options;
-    // No VM has epoch 0, so this only asks for the owner.
     const answer = yield* call<OwnershipAnswer>((done) =>
-      ownership.propose([{ type: 'unregister', vm, host, epoch: 0 }], null, done),
+      ownership.propose([ownerQuery(vm, host)], null, done),
     );
     const settlement = settlementOf({ host, epoch, images: stopped.loggedImages }, answer.vm);
     if (settlement.type !== 'settle') return settlement;

@@ -22,7 +22,7 @@ import { toPromise } from '../../../util/promised.ts';
 import { shell } from '../../../util/shell.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { domainNameConflictError, unmanagedCopyError } from '../local-libvirt.ts';
-import { packSnapshots, unpackSnapshots, validateSnapshots } from '../snapshots.ts';
+import { missingFrom, packSnapshots, unpackSnapshots, validateSnapshots } from '../snapshots.ts';
 
 export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   readonly disks: DiskHost;
@@ -91,7 +91,7 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     const store = this.#host.snapshots;
     await toPromise((done) => store.write(id.uuid, snapshots, done));
     await this.#connected(async (libvirt) => {
-      const listed = await toPromise<readonly Snapshot[]>((done) => libvirt.snapshots(id, done));
+      const listed = await listSnapshots(libvirt, id);
       for (const snapshot of missingFrom(listed, snapshots))
         await toPromise((done) => libvirt.defineSnapshot(id, snapshot, done));
       store.remove(id.uuid);
@@ -107,7 +107,7 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     this.#host.snapshots.remove(id.uuid);
     if ((await this.#readInactive(id)) === null) return;
     await this.#connected(async (libvirt) => {
-      const snapshots = await toPromise<readonly Snapshot[]>((done) => libvirt.snapshots(id, done));
+      const snapshots = await listSnapshots(libvirt, id);
       for (const snapshot of [...snapshots].reverse())
         await toPromise((done) => libvirt.deleteSnapshotMetadata(id, snapshot, done));
     });
@@ -135,9 +135,7 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   /** Includes those that an earlier migration could not yet give back to libvirt. */
   async #snapshotsOf(id: DomainId): Promise<readonly Snapshot[]> {
     const store = this.#host.snapshots;
-    const listed = await this.#connected((libvirt) =>
-      toPromise<readonly Snapshot[]>((done) => libvirt.snapshots(id, done)),
-    );
+    const listed = await this.#connected((libvirt) => listSnapshots(libvirt, id));
     if (!store.has(id.uuid)) return listed;
     const stored = await toPromise<readonly Snapshot[]>((done) => store.read(id.uuid, done));
     return [...listed, ...missingFrom(listed, stored)];
@@ -156,17 +154,15 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   }
 }
 
+function listSnapshots(libvirt: LibvirtConnection, id: DomainId): Promise<readonly Snapshot[]> {
+  return toPromise((done) => libvirt.snapshots(id, done));
+}
+
 function noLibvirtError(name: string): DwcpError {
   const what = `"${name}" is a domain, but libvirt does not run on this host`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'A stopped domain migrates only while libvirtd runs on both hosts.',
   });
-}
-
-function missingFrom(known: readonly Snapshot[], others: readonly Snapshot[]): readonly Snapshot[] {
-  return others.filter(
-    ({ kind, name }) => !known.some((each) => each.kind === kind && each.name === name),
-  );
 }
 
 function leftSnapshotError(vm: string, { kind, name }: Snapshot): DwcpError {

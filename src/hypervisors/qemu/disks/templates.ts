@@ -3,16 +3,15 @@
  * on another file of the same name.
  */
 
-import { dirname } from 'node:path';
 import type { BackingFileFingerprint } from '../../../ports/vms.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
-import { storage } from '../../storage/storage.ts';
+import { imageStatusOf } from '../../storage/image-files.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { compareContent, readFileFingerprint } from '../../vmm/disks/contents/content.ts';
-import { resolveImagePath } from '../../vmm/inventory.ts';
+import { readBackingFile } from '../../vmm/disks/images/overlay-search.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { findBackingFiles } from '../launch/replace-image.ts';
@@ -21,13 +20,6 @@ export const TEMPLATES_MAX = 16;
 /** A definition waits this long for hashes. A larger template is known by its samples. */
 const TEMPLATE_HASH_TIMEOUT_MS = 15_000;
 const TEMPLATE_COMPARE_TIMEOUT_MS = 120_000;
-const QCOW2_HEADER_LAYOUT = {
-  magic: 0x514649fb,
-  nameAt: 8,
-  lengthAt: 16,
-  headerBytes: 20,
-  nameBytesMax: 1023,
-};
 
 /** Leaves out the files that are declared shared, which a block job may legitimately change. */
 export async function readTemplateFingerprints(
@@ -77,7 +69,10 @@ async function backingFilesOf(args: readonly string[]): Promise<readonly string[
   const backingFiles = new Set(await imagesAmong(findBackingFiles(options)));
   const queue = new Set(await imagesAmong(images));
   for (const image of queue) {
-    const backing = backingFiles.size < TEMPLATES_MAX ? await backingFileOf(image) : null;
+    const backing =
+      backingFiles.size < TEMPLATES_MAX
+        ? await readBackingFile(image).catch(nullIfAbsentOrDenied)
+        : null;
     if (backing === null || !(await isImage(backing))) continue;
     backingFiles.add(backing);
     queue.add(backing);
@@ -91,24 +86,5 @@ async function imagesAmong(files: readonly string[]): Promise<readonly string[]>
 }
 
 async function isImage(file: string): Promise<boolean> {
-  const status = file.startsWith('/') ? await storage.stat(file).catch(nullIfAbsentOrDenied) : null;
-  return status !== null && (status.isFile() || status.isBlockDevice());
-}
-
-async function backingFileOf(image: string): Promise<string | null> {
-  const handle = await storage.open(image).catch(nullIfAbsentOrDenied);
-  if (handle === null) return null;
-  try {
-    const header = await storage.read(handle, 0, QCOW2_HEADER_LAYOUT.headerBytes);
-    if (header.length < QCOW2_HEADER_LAYOUT.headerBytes) return null;
-    const at = Number(header.readBigUInt64BE(QCOW2_HEADER_LAYOUT.nameAt));
-    const length = header.readUInt32BE(QCOW2_HEADER_LAYOUT.lengthAt);
-    const hasBackingName =
-      at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2_HEADER_LAYOUT.nameBytesMax;
-    if (header.readUInt32BE(0) !== QCOW2_HEADER_LAYOUT.magic || !hasBackingName) return null;
-    const name = await storage.read(handle, at, length);
-    return resolveImagePath(filePathOfImageName(String(name)), dirname(image));
-  } finally {
-    await storage.close(handle);
-  }
+  return (await imageStatusOf(file, nullIfAbsentOrDenied)) !== null;
 }

@@ -17,6 +17,7 @@ import { formatBytes } from '../../../util/units.ts';
 import {
   cannotCopyError,
   cannotCopySharedDiskError,
+  localDiskError,
   unknownDiskError,
 } from '../../vmm/disks/selection.ts';
 
@@ -47,7 +48,7 @@ function isCopied(vmFile: VmFile, options: MigrationRequestOptions): boolean {
   if (choice === null && (isShared || options.provenShared?.includes(file))) return false;
   if (choice === null && options.disks === 'shared' && use !== 'state') {
     if (use === 'readOnly') return false;
-    throw localDiskError(vmFile);
+    throw localDiskError(name, file);
   }
   if (sizeBytes === 0) throw cannotCopyError(name, `${file} is empty, or mounted`);
   if (sizeBytes > DISK_BYTES_MAX)
@@ -81,11 +82,6 @@ function toCopiedDisk(
     target: isNamed ? file : null,
     mayOverwrite: isNamed && options.overwriteDisks === true,
   };
-}
-
-function localDiskError({ name, file }: VmFile): DwcpError {
-  const what = `disk "${name}" (${file}) is neither declared nor proven shared`;
-  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: 'Copy it with --disks auto.' });
 }
 
 function otherPathError({ name, file }: VmFile): DwcpError {

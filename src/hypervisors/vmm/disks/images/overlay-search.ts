@@ -2,8 +2,10 @@
 
 import { constants } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { nullIfAbsentOrDenied } from '../../../storage/failed-reads.ts';
 import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
+import { resolveImagePath } from '../../inventory.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
 /** The backing file's name is in the first cluster. */
@@ -63,7 +65,7 @@ async function backingFileOf(file: string): Promise<string | null> {
 }
 
 /** Null unless `file` is a qcow2 image with a backing file. */
-function readBackingFile(file: string): Promise<string | null> {
+export function readBackingFile(file: string): Promise<string | null> {
   return withFile(file, constants.O_RDONLY, async (image) => {
     const header = await readPadded(image, 0, 20);
     const length = Math.min(header.readUInt32BE(16), BACKING_NAME_BYTES_MAX);
@@ -72,7 +74,7 @@ function readBackingFile(file: string): Promise<string | null> {
     // The first bytes of a raw disk are its guest's, and must not keep its neighbours from starting.
     if (offset > HEADER_BYTES_MAX) return null;
     const name = await readPadded(image, offset, length);
-    return resolve(dirname(file), name.toString());
+    return resolveImagePath(filePathOfImageName(name.toString()), dirname(file));
   });
 }
 
