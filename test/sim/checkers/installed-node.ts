@@ -21,7 +21,12 @@ function installedNode(isPbft: boolean): SpawnedNode {
     timing: { chaosUs: 3_000_000 },
     workload: { clients: 0 },
   };
-  assert.equal(simulate({ ...scenario, progressed: () => true }, options).violation, null);
+  const progressed: typeof scenario.progressed = ({ clients }) => {
+    // A run lasts until its clients have finished, or else for a quarter of an hour.
+    clients.dismiss();
+    return true;
+  };
+  assert.equal(simulate({ ...scenario, progressed }, options).violation, null);
   const site = runs[0]?.site;
   return site?.agents.node(site.world.hostAt(0)) ?? assert.fail('no agent runs');
 }
