@@ -94,6 +94,28 @@ test('a backing chain, an internal snapshot and a TPM migrate there and back, an
   assertEqualOnBothHosts('top.qcow2');
 });
 
+test('a stopped VM returns to the TPM state that it left while it ran', async () => {
+  const tpm = `${local}/vault.tpm`;
+  for (const host of [a, b]) await host.run('mkdir', tpm);
+  const args = [
+    ...[...IDLE_GUEST, '-chardev', `socket,id=swtpm,path=${tpm}/sock`],
+    ...['-tpmdev', 'emulator,id=tpm0,chardev=swtpm', '-device', 'tpm-tis,tpmdev=tpm0'],
+  ];
+  await agent('a').defineVm('vault', { kind: 'qemu', args, sharedDisks: [], localDisks: [tpm] });
+  await agent('c').startVm('vault', 'a');
+  for (const [from, to] of [
+    ['a', 'b'],
+    ['b', 'a'],
+  ] as const) {
+    await migrate('vault', { to });
+    await agent('c').stopVm('vault', true);
+    assert.ok((await migrate('vault', { to: from })).isStopped);
+    await migrate('vault', { to });
+    assert.equal(await agent('c').startVm('vault'), to);
+  }
+  await agent('c').stopVm('vault', true);
+});
+
 test("a stranger's file at the destination is refused and stays as it is", async () => {
   const name = await defineWithRawDisk('clash');
   writeFileSync(b.file(name), 'not yours');
