@@ -1,13 +1,13 @@
 /**
  * Stores one chunk of the data that hosts share with each other as a file. The file is padded to
- * whole pages so that the native transfer code can map it. Hashing, LZ4 and disk I/O run on libuv's
- * thread pool.
+ * whole pages so that the native transfer code can map it. LZ4 and disk I/O run on libuv's thread
+ * pool. Hashing runs in slices on the event loop, because Node copies what it hashes elsewhere.
  */
 
-import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { z } from 'zod';
 import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
+import { sha256Hex } from '../../system/sha256.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 
@@ -69,19 +69,29 @@ export async function unpackChunk(
   return bytes?.length === sizeBytes ? bytes : null;
 }
 
-/** Returns the chunk's stored bytes, or null if the file does not match its size and hash. */
-export async function readVerifiedChunk(
+/** A new buffer for each chunk would have V8 spend as long on full collections as the transfer takes. */
+const spareBuffers: WeakRef<Buffer>[] = [];
+
+/**
+ * Whether the file matches the chunk's size and hash. If so, `use` gets the stored bytes, and must not
+ * keep them.
+ */
+export async function verifyChunk(
   file: FileHandle,
   chunk: StateChunk,
-): Promise<Buffer | null> {
-  const padded = Buffer.allocUnsafe(paddedBytes(chunk));
-  const { bytesRead } = await file.read(padded, 0, padded.length, 0);
-  const stored = padded.subarray(0, chunk.storedBytes);
-  return bytesRead === padded.length && (await hashOf(stored)) === chunk.hash ? stored : null;
+  use?: (stored: Buffer) => Promise<void>,
+): Promise<boolean> {
+  const buffer = spareBuffers.pop()?.deref() ?? Buffer.allocUnsafe(SHARED_STATE_LIMITS.chunkBytes);
+  const { bytesRead } = await file.read(buffer, 0, paddedBytes(chunk), 0);
+  const stored = buffer.subarray(0, chunk.storedBytes);
+  const isIntact = bytesRead === paddedBytes(chunk) && (await hashOf(stored)) === chunk.hash;
+  if (isIntact) await use?.(stored);
+  spareBuffers.push(new WeakRef(buffer));
+  return isIntact;
 }
 
-async function hashOf(bytes: Uint8Array): Promise<string> {
-  return Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes)).toString('hex');
+function hashOf(bytes: Uint8Array): Promise<string> {
+  return new Promise((resolve) => sha256Hex.hashIncrementally([bytes], null, resolve));
 }
 
 export async function withFile<T>(

@@ -13,7 +13,7 @@ import type { Region } from '../../ports/memory.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { paddedBytes, readVerifiedChunk, toStateStorageError, withFile } from './chunk-file.ts';
+import { paddedBytes, toStateStorageError, verifyChunk, withFile } from './chunk-file.ts';
 
 interface RunningTransfer {
   /** Settles once the transfer has closed its file. */
@@ -99,7 +99,7 @@ export function receiveChunkToFile(
       return receiver;
     });
     await transferEnded.finally(() => image.close({ flushes: false }));
-    if ((await readVerifiedChunk(file, chunk)) === null) {
+    if (!(await verifyChunk(file, chunk))) {
       const what = `received corrupt data from ${peer}: a part of "${state.name}", which an application on ${state.origin} published to the cluster, does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
         hint: 'Have the application publish the data again. If this repeats, check the disk and memory of the sending host.',

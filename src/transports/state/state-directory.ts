@@ -13,8 +13,8 @@ import {
   chunkListSchema,
   packChunk,
   paddedBytes,
-  readVerifiedChunk,
   unpackChunk,
+  verifyChunk,
   withFile,
 } from './chunk-file.ts';
 
@@ -50,7 +50,7 @@ export class BulkStateDirectory {
     const presentChunks = chunks.filter(({ hash }) => names.has(hash));
     return (
       await mapConcurrently(presentChunks, async (chunk) =>
-        (await this.#readStoredChunk(chunk)) ? [chunk.hash] : [],
+        (await this.#isIntact(chunk)) ? [chunk.hash] : [],
       )
     ).flat();
   }
@@ -76,7 +76,7 @@ export class BulkStateDirectory {
     );
     const chunks = await mapConcurrently(offsets, async (offset) => {
       const { chunk, stored } = await packChunk(bytes.subarray(offset, offset + chunkBytes));
-      if (await this.#readStoredChunk(chunk)) return chunk;
+      if (await this.#isIntact(chunk)) return chunk;
       await this.#writeFileAtomically(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
       return chunk;
     });
@@ -95,18 +95,20 @@ export class BulkStateDirectory {
     const whole = Buffer.alloc(sizeBytes);
     // Each chunk is copied as it comes, because one copy of all would hold up the event loop.
     await mapConcurrently(chunkOffsets, async ({ chunk, offset }) => {
-      const stored = await this.#readStoredChunk(chunk);
-      const bytes = stored && (await unpackChunk(chunk, stored));
-      if (bytes === null) throw this.#damagedStateError(chunk.hash);
-      whole.set(bytes, offset);
+      const copy = async (stored: Buffer): Promise<void> => {
+        const bytes = await unpackChunk(chunk, stored);
+        if (bytes === null) throw this.#damagedStateError(chunk.hash);
+        whole.set(bytes, offset);
+      };
+      if (!(await this.#isIntact(chunk, copy))) throw this.#damagedStateError(chunk.hash);
     });
     return whole;
   }
 
-  #readStoredChunk(chunk: StateChunk): Promise<Buffer | null> {
+  #isIntact(chunk: StateChunk, use?: (stored: Buffer) => Promise<void>): Promise<boolean> {
     return withFile(join(this.path, chunk.hash), 'r', (file) =>
-      readVerifiedChunk(file, chunk),
-    ).catch(fallbackOnEnoent(null));
+      verifyChunk(file, chunk, use),
+    ).catch(fallbackOnEnoent(false));
   }
 
   async #writeFileAtomically(
