@@ -12,6 +12,7 @@ import {
   type StateManifest,
   type StateName,
   type StateStore,
+  type WrittenState,
 } from '../../src/ports/group/shared-state.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../src/util/errors.ts';
@@ -101,7 +102,7 @@ export class SimStateStore implements StateStore {
     return { close: () => end(new DwcpError('ERR_DWCP_CLOSED', 'the transfer was cancelled')) };
   }
 
-  write(state: StateName, bytes: Uint8Array): Promise<StateManifest> {
+  write(state: StateName, bytes: Uint8Array): Promise<WrittenState> {
     return this.#promise(() => {
       const directory = this.#ensureDirectory(state);
       const chunks: StateChunk[] = [];
@@ -113,7 +114,7 @@ export class SimStateStore implements StateStore {
       }
       const manifest = { ...state, chunks };
       this.#commit(manifest);
-      return manifest;
+      return { manifest, committed: Promise.resolve() };
     });
   }
 

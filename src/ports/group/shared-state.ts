@@ -136,9 +136,16 @@ export interface StateChunkStore {
   commit(manifest: StateManifest, done: Completion<void>): void;
 }
 
+/** A version whose chunks can be served, while this host still makes them durable. */
+export interface WrittenState {
+  readonly manifest: StateManifest;
+  /** Resolves once it is durable, and this host's current version. */
+  readonly committed: Promise<void>;
+}
+
 /** A shelf, together with the operations on whole states that the public API needs. */
 export interface StateStore extends StateChunkStore {
-  write(state: StateName, bytes: Uint8Array): Promise<StateManifest>;
+  write(state: StateName, bytes: Uint8Array): Promise<WrittenState>;
   read(state: StateName): Promise<Uint8Array | null>;
   list(): Promise<readonly StateManifest[]>;
   remove(state: StateName): Promise<void>;

@@ -3,7 +3,7 @@
  * code as for VM memory.
  */
 import { rename, rm } from 'node:fs/promises';
-import { createPageSet, DiskImage, mapRegion } from '../../native.ts';
+import { createPageSet, DiskImage, mapRegion, syncPaths } from '../../native.ts';
 import type {
   ChunkReceiveEvent,
   ChunkReceiver,
@@ -99,13 +99,13 @@ export function receiveChunkToFile(
       return receiver;
     });
     await transferEnded.finally(() => image.close({ flushes: false }));
-    if (!(await verifyChunk(file, chunk))) {
+    const [isIntact] = await Promise.all([verifyChunk(file, chunk), syncPaths([temporaryPath])]);
+    if (!isIntact) {
       const what = `received corrupt data from ${peer}: a part of "${state.name}", which an application on ${state.origin} published to the cluster, does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
         hint: 'Have the application publish the data again. If this repeats, check the disk and memory of the sending host.',
       });
     }
-    await file.datasync();
     await rename(temporaryPath, path);
   });
   const ended = written.then(

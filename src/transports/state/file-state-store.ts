@@ -12,6 +12,7 @@ import {
   type StateManifest,
   type StateName,
   type StateStore,
+  type WrittenState,
 } from '../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
@@ -65,11 +66,16 @@ export class FileStateStore implements StateStore {
     return outgoingTransfer;
   }
 
-  write(state: StateName, bytes: Uint8Array): Promise<StateManifest> {
-    return this.#runSerialized(async () => ({
-      ...state,
-      chunks: await (await this.#createStateDirectory(state)).write(bytes),
-    }));
+  async write(state: StateName, bytes: Uint8Array): Promise<WrittenState> {
+    const directory = this.#stateDirectory(state);
+    const chunks = this.#runSerialized(async () =>
+      (await this.#createStateDirectory(state)).write(bytes),
+    );
+    const committed = this.#runSerialized(async () => {
+      await directory.sync(await chunks);
+      await directory.commit(await chunks);
+    });
+    return { manifest: { ...state, chunks: await chunks }, committed };
   }
 
   read(state: StateName): Promise<Uint8Array | null> {

@@ -4,8 +4,9 @@
  * its manifest is renamed into place.
  */
 
-import { readdir, readFile, rename, rm } from 'node:fs/promises';
+import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { syncPaths } from '../../native.ts';
 import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -59,29 +60,43 @@ export class BulkStateDirectory {
     const names = new Set(await readdir(this.path));
     const missingChunk = chunks.find(({ hash }) => !names.has(hash));
     if (missingChunk !== undefined) throw this.#damagedStateError(missingChunk.hash);
-    const text = Buffer.from(JSON.stringify(chunks));
-    await syncDirectory(this.path);
-    await this.#writeFileAtomically(MANIFEST_FILE, `${MANIFEST_FILE}.new`, text, text.length);
-    await Promise.all(
-      [this.path, dirname(this.path), dirname(dirname(this.path))].map(syncDirectory),
-    );
+    const manifestPath = join(this.path, MANIFEST_FILE);
+    await writeFile(`${manifestPath}.new`, JSON.stringify(chunks), { mode: 0o600 });
+    await syncPaths([`${manifestPath}.new`, this.path]);
+    await rename(`${manifestPath}.new`, manifestPath);
+    await syncPaths([this.path, dirname(this.path), dirname(dirname(this.path))]);
     await this.#removeChunksExcept(chunks);
   }
 
-  async write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
+  /** The chunks can then be served. They need `sync` before `commit`. */
+  write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
     const { chunkBytes } = SHARED_STATE_LIMITS;
     const offsets = Array.from(
       { length: Math.ceil(bytes.length / chunkBytes) },
       (_, at) => at * chunkBytes,
     );
-    const chunks = await mapConcurrently(offsets, async (offset) => {
+    return mapConcurrently(offsets, async (offset) => {
       const { chunk, stored } = await packChunk(bytes.subarray(offset, offset + chunkBytes));
       if (await this.#isIntact(chunk)) return chunk;
-      await this.#writeFileAtomically(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
+      const temporaryPath = join(this.path, `${offset}.new`);
+      await withFile(temporaryPath, 'w', async (file) => {
+        await file.writeFile(stored);
+        if (paddedBytes(chunk) > stored.length) await file.truncate(paddedBytes(chunk));
+      });
+      await rename(temporaryPath, join(this.path, chunk.hash));
       return chunk;
     });
-    await this.commit(chunks);
-    return chunks;
+  }
+
+  /** A few at a time, so that the log's next write does not wait behind all of them. */
+  async sync(chunks: readonly StateChunk[]): Promise<void> {
+    try {
+      await mapConcurrently(chunks, ({ hash }) => syncPaths([join(this.path, hash)]));
+    } catch (error) {
+      // After a failed sync, a chunk looks intact in the page cache and its next sync succeeds.
+      await this.#removeChunksExcept((await this.chunks().catch(() => null)) ?? []);
+      throw error;
+    }
   }
 
   async read(): Promise<Uint8Array | null> {
@@ -109,20 +124,6 @@ export class BulkStateDirectory {
     return withFile(join(this.path, chunk.hash), 'r', (file) =>
       verifyChunk(file, chunk, use),
     ).catch(fallbackOnEnoent(false));
-  }
-
-  async #writeFileAtomically(
-    name: string,
-    temporaryName: string,
-    bytes: Uint8Array,
-    fileBytes: number,
-  ): Promise<void> {
-    await withFile(join(this.path, temporaryName), 'w', async (file) => {
-      await file.writeFile(bytes);
-      if (fileBytes > bytes.length) await file.truncate(fileBytes);
-      await file.datasync();
-    });
-    await rename(join(this.path, temporaryName), join(this.path, name));
   }
 
   /**
@@ -157,10 +158,6 @@ export function fallbackOnEnoent<T>(fallback: T): (error: NodeJS.ErrnoException)
     if (error.code !== 'ENOENT') throw error;
     return fallback;
   };
-}
-
-function syncDirectory(path: string): Promise<void> {
-  return withFile(path, 'r', (directory) => directory.sync());
 }
 
 /**

@@ -79,13 +79,14 @@ export class SharedStateFacade implements SharedState {
     };
     let isPublicationWanted = true;
     const send = async (): Promise<StateReceipt> => {
-      const manifest = await this.#store.write(state, bytes);
-      const hosts = await toPromise<readonly StateProgress[]>((done) => {
+      const { manifest, committed } = await this.#store.write(state, bytes);
+      const delivered = toPromise<readonly StateProgress[]>((done) => {
         if (!isPublicationWanted) return done(succeeded([]));
         const tellResult = actor.tell({ type: 'publish', manifest, to, onProgress, done });
         if (tellResult !== 'accepted')
           done(failed(busyError('this host is too busy to publish state')));
       });
+      const [hosts] = await Promise.all([delivered, committed]);
       return { ...summaryOf(manifest), hosts };
     };
     this.#namesBeingPublished.add(name);
