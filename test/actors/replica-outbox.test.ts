@@ -50,3 +50,46 @@ describe("a leader's commit notification", () => {
     assert.deepEqual(sentBy(append(2), elsewhere), [elsewhere, append(2)]);
   });
 });
+
+describe('a commit notification between two proposals', () => {
+  /** A commit, a proposal `gapUs` later, and that proposal's commit. */
+  function secondCommit(gapUs: number, isLocal: boolean) {
+    const sent: Message[] = [];
+    const timers = new Map<string, number>();
+    const at = (nowUs: number) => ({
+      nowUs: () => nowUs,
+      setTimer: (id: string, atUs: number) => void timers.set(id, atUs),
+      cancelTimer: (id: string) => void timers.delete(id),
+    });
+    const outbox = new ReplicaOutbox((message) => sent.push(message));
+    outbox.send(append(2));
+    outbox.flush(at(0));
+    assert.deepEqual(sent.splice(0), [append(2)]);
+    outbox.onProposed(isLocal, at(gapUs));
+    outbox.send(append(2));
+    outbox.flush(at(9_000));
+    return { outbox, sent, timers, at };
+  }
+
+  it("travels with the next append while the leader's host proposes back to back", () => {
+    const { outbox, sent, timers, at } = secondCommit(100, true);
+    assert.equal(outbox.holds, false);
+    outbox.send(append(2, { entries }));
+    outbox.onProposed(true, at(9_100));
+    assert.deepEqual([sent, timers.size], [[append(2, { entries })], 0]);
+  });
+
+  it('is sent after a millisecond if no append follows, and the next one does not wait', () => {
+    const { outbox, sent, timers, at } = secondCommit(100, true);
+    assert.deepEqual([sent, [...timers]], [[], [['release', 10_000]]]);
+    outbox.release();
+    outbox.send(append(3));
+    outbox.flush(at(10_000));
+    assert.deepEqual(sent, [append(2), append(3)]);
+  });
+
+  it("does not wait after a pause, or after another host's command", () => {
+    for (const { sent, timers } of [secondCommit(1_000, true), secondCommit(100, false)])
+      assert.deepEqual([sent, timers.size], [[append(2)], 0]);
+  });
+});

@@ -26,6 +26,10 @@ export class ProposalBatch {
     return this.#bytes >= FULL_BATCH_BYTES;
   }
 
+  isAllFrom(origin: number): boolean {
+    return this.#originReplicaIds.every((each) => each === origin);
+  }
+
   add(origin: number, command: Command): void {
     this.#commands.push(command);
     this.#originReplicaIds.push(origin);

@@ -16,6 +16,8 @@ export type ReplicaInternalMessage =
    * batched.
    */
   | { readonly type: 'flush' }
+  /** Sends the commit index, which has waited in vain for the next append. */
+  | { readonly type: 'release' }
   | { readonly type: 'tick' }
   /** Goes on with the state machine's work: after a pause, or once a follower has hashed a snapshot. */
   | { readonly type: 'resume' }

@@ -1,8 +1,17 @@
 /**
  * Sends a replica's messages in order. An empty append, which only carries the commit index, is
- * delayed until the next flush, because a real append often follows and makes it redundant.
+ * delayed until the next flush, because a real append often follows and makes it redundant. While
+ * the leader's own host proposes back to back, it waits a little longer for that append, which saves
+ * a third of the messages. It never waits after a command of another host, which needs the answer.
  */
 import type { AppendRequest, Message, ReplicaId } from '../../protocols/raft/data.ts';
+import type { ActorContext } from '../host/system.ts';
+import type { ReplicaMessage } from './messages.ts';
+
+type Context = Pick<ActorContext<ReplicaMessage>, 'nowUs' | 'setTimer' | 'cancelTimer'>;
+
+/** A proposal this soon after a commit counts as back to back. It is also the longest wait. */
+const BACK_TO_BACK_US = 1_000;
 
 export class ReplicaOutbox {
   readonly #transmit: (message: Message) => void;
@@ -11,14 +20,16 @@ export class ReplicaOutbox {
    * request with entries may soon make them redundant.
    */
   readonly #delayedAppends = new Map<ReplicaId, AppendRequest>();
+  #lastCommitUs = Number.NEGATIVE_INFINITY;
+  #nextProposal: 'unlikely' | 'likely' | 'awaited' = 'unlikely';
 
   constructor(transmit: (message: Message) => void) {
     this.#transmit = transmit;
   }
 
-  /** Whether any delayed message is waiting for {@link release}. */
+  /** Whether any delayed message is waiting for {@link flush}. */
   get holds(): boolean {
-    return this.#delayedAppends.size > 0;
+    return this.#delayedAppends.size > 0 && this.#nextProposal !== 'awaited';
   }
 
   send(message: Message): void {
@@ -32,7 +43,24 @@ export class ReplicaOutbox {
     else this.#transmit(message);
   }
 
+  /** Called once the appends of a batch are sent. `isLocal`: all its commands are this host's. */
+  onProposed(isLocal: boolean, context: Context): void {
+    context.cancelTimer('release');
+    this.release();
+    if (isLocal && context.nowUs() - this.#lastCommitUs < BACK_TO_BACK_US)
+      this.#nextProposal = 'likely';
+  }
+
+  flush(context: Context): void {
+    if (!this.holds) return;
+    this.#lastCommitUs = context.nowUs();
+    if (this.#nextProposal === 'unlikely') return this.release();
+    this.#nextProposal = 'awaited';
+    context.setTimer('release', this.#lastCommitUs + BACK_TO_BACK_US, { type: 'release' });
+  }
+
   release(): void {
+    this.#nextProposal = 'unlikely';
     for (const message of this.#delayedAppends.values()) this.#transmit(message);
     this.#delayedAppends.clear();
   }

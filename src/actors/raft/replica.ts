@@ -25,7 +25,13 @@ import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
 import { MessagePlausibilityGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
-import { FLUSH_MESSAGE, type ReplicaMessage, TIMER_MESSAGES, WAKE_INPUT } from './messages.ts';
+import {
+  FLUSH_MESSAGE,
+  type ReplicaInternalMessage,
+  type ReplicaMessage,
+  TIMER_MESSAGES,
+  WAKE_INPUT,
+} from './messages.ts';
 import { ReplicaNumbers } from './numbers.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } from './options.ts';
 import { ReplicaOutbox } from './outbox.ts';
@@ -207,14 +213,14 @@ class Replica {
   }
 
   #onInternalMessage(
-    message: MessageOf<
-      'flush' | 'tick' | 'resume' | 'timer' | 'reconfigure' | 'written' | 'input' | 'wake'
-    >,
+    message: Exclude<ReplicaInternalMessage, { readonly type: 'loaded' }> | MessageOf<'wake'>,
     context: ReplicaContext,
   ): void {
     switch (message.type) {
       case 'flush':
         return this.#flush(context);
+      case 'release':
+        return this.#outbox.release();
       case 'tick':
         return this.#tick(context);
       case 'resume':
@@ -552,13 +558,14 @@ class Replica {
     this.#isFlushQueued = false;
     if (this.#leader !== null && !this.#isBackingOff)
       this.#sendOwnProposals(this.#leader, this.#proposals.take(context.nowUs()));
-    if (this.#batch.count > 0) this.#proposeBatch();
-    this.#outbox.release();
+    if (this.#batch.count > 0) this.#proposeBatch(context);
+    this.#outbox.flush(context);
     if (this.#nonVoterFeed.hasNewEntries) this.#nonVoterFeed.flush();
   }
 
-  #proposeBatch(): void {
+  #proposeBatch(context: ReplicaContext): void {
     this.#step({ type: 'propose', commands: this.#batch.commands });
+    this.#outbox.onProposed(this.#batch.isAllFrom(this.#id), context);
     for (const [origin, rejected] of this.#batch.end()) {
       if (origin === this.#id) this.#onProposalsRejected(rejected);
       else if (origin !== NON_MEMBER_ID) {
