@@ -146,12 +146,13 @@ export function formatFigure(value: number): string {
     : value.toPrecision(4).replace(/\.?0+$/, '');
 }
 
-/** A line for each target, which says whether it was met. */
+/** A line for each target, which says whether it was met, and gives dwcp's median and spread. */
 export function verdicts(results: readonly BenchResult[]): string[] {
-  return results.flatMap((result) =>
-    result.targets.map(
+  return results.flatMap(({ case: name, targets, ours, unit }) => {
+    const [median, min, max] = [ours.median, ours.min, ours.max].map(formatFigure);
+    return targets.map(
       ({ what, target, measured, met }) =>
-        `${met ? 'met   ' : 'MISSED'} ${result.case}: ${what}: ${formatFigure(measured)}, target ${formatFigure(target)}`,
-    ),
-  );
+        `${met ? 'met   ' : 'MISSED'} ${name}: ${what}: ${formatFigure(measured)}, target ${formatFigure(target)} (dwcp: ${median} ${unit}, ${min} to ${max})`,
+    );
+  });
 }

@@ -9,14 +9,21 @@ import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { Child } from '../child.ts';
 import type { Bench, BenchResult } from '../document.ts';
-import { benchDocument, measureCase, type Turns } from '../harness.ts';
+import {
+  benchDocument,
+  formatFigure,
+  measureCase,
+  resultOf,
+  runInTurns,
+  type Turns,
+} from '../harness.ts';
 import { withHosts } from '../node-processes.ts';
 import { EtcdGroup } from '../peers/etcd.ts';
 import { atMost, median } from '../statistics.ts';
 import type { Call, DocumentsHost } from './documents-host.ts';
 
 const HOST_PROGRAM = new URL('./documents-host.js', import.meta.url);
-const FULL = { valuesBytes: [200, 2_000], calls: 300, repetitions: 7, warmups: 3 };
+const FULL = { valuesBytes: [200, 2_000], calls: 100, repetitions: 11, warmups: 4 };
 const QUICK: typeof FULL = { valuesBytes: [200], calls: 10, repetitions: 1, warmups: 0 };
 
 /** `target` is the highest ratio to etcd. */
@@ -40,7 +47,7 @@ export const documentsBench: Bench = {
       const leads = await Promise.all(hosts.map((host) => host.call('isLeader')));
       const ours = { name: 'dwcp', child: hosts[leads.indexOf(true)] as Child<DocumentsHost> };
       await withEtcd(directory, async (theirs) => {
-        results.push(...(await measureCalls(ours, theirs, settings)));
+        results.push(...(await measureCalls([ours, theirs], settings)));
       });
     });
     return benchDocument('documents', results);
@@ -58,47 +65,62 @@ async function withEtcd(directory: string, work: (caller: Caller) => Promise<voi
   }
 }
 
+/**
+ * Each round has a short run of every case, dwcp's next to etcd's. One case after another would
+ * measure the first while V8 still compiles, and the last in its final code.
+ */
 async function measureCalls(
-  ours: Caller,
-  theirs: Caller,
+  callers: readonly [ours: Caller, theirs: Caller],
   settings: typeof FULL & Turns,
 ): Promise<BenchResult[]> {
-  const results: BenchResult[] = [];
-  for (const valueBytes of settings.valuesBytes) {
-    for (const { call, width, target } of CASES) {
-      const count = width === 1 ? settings.calls : 10 * settings.calls;
-      const contender = ({ name, child }: Caller) => ({
-        name,
-        run: async () => 1000 * median(await child.call('time', call, count, width, valueBytes)),
-      });
-      const name = `${call}, ${valueBytes} bytes, ${width} at a time: median latency`;
-      const contenders = { ours: contender(ours), peers: [contender(theirs)] };
-      results.push(await measureRatio(name, 'us', target, { ...settings, ...contenders }));
-    }
-  }
-  return results;
-}
-
-function measureImport(turns: Turns): Promise<BenchResult> {
-  const contender = (name: string) => ({ name, run: async () => importMs(name) });
-  const contenders = { ours: contender('dwcp'), peers: [contender('etcd3')] };
-  return measureRatio('import: processor time', 'ms', 1, { ...turns, ...contenders });
-}
-
-function measureRatio(
-  name: string,
-  unit: string,
-  target: number,
-  options: Turns & Pick<Parameters<typeof measureCase>[0], 'ours' | 'peers'>,
-): Promise<BenchResult> {
-  return measureCase({
-    ...options,
-    case: name,
-    unit,
-    higherIsBetter: false,
-    floor: null,
-    targets: (_, [peer]) => [atMost('ratio to etcd', target, peer?.ratio.median ?? Infinity)],
+  const cases = settings.valuesBytes.flatMap((valueBytes) =>
+    CASES.map((each) => {
+      const name = `${each.call}, ${valueBytes} bytes, ${each.width} at a time: median latency`;
+      return { ...each, valueBytes, name };
+    }),
+  );
+  const contenders = cases.flatMap(({ call, width, valueBytes, name }) =>
+    callers.map((caller) => ({
+      name: caller.name,
+      run: async () => {
+        const count = width === 1 ? settings.calls : 10 * settings.calls;
+        const timesMs = await caller.child.call('time', call, count, width, valueBytes);
+        return { name, latencyUs: 1000 * median(timesMs) };
+      },
+    })),
+  );
+  const runs = await runInTurns(
+    'calls',
+    contenders,
+    settings,
+    ({ name, latencyUs }) => `${name}: ${formatFigure(latencyUs)} us`,
+  );
+  return cases.map(({ name, target }, at) => {
+    const pair = runs.slice(2 * at, 2 * at + 2);
+    return withTarget(
+      target,
+      resultOf(name, 'us', false, pair, ({ latencyUs }) => latencyUs),
+    );
   });
+}
+
+async function measureImport(turns: Turns): Promise<BenchResult> {
+  const contender = (name: string) => ({ name, run: async () => importMs(name) });
+  const result = await measureCase({
+    ...turns,
+    case: 'import: processor time',
+    unit: 'ms',
+    higherIsBetter: false,
+    ours: contender('dwcp'),
+    peers: [contender('etcd3')],
+    floor: null,
+  });
+  return withTarget(1, result);
+}
+
+function withTarget(target: number, result: BenchResult): BenchResult {
+  const ratio = result.peers[0]?.ratio.median ?? Infinity;
+  return { ...result, targets: [atMost('ratio to etcd', target, ratio)] };
 }
 
 function importMs(name: string): number {

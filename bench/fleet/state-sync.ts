@@ -16,12 +16,15 @@ import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { runOurs } from '../link/transport-runs.ts';
 import { withHosts } from '../node-processes.ts';
 import { resolveSettings } from '../settings.ts';
+import { atLeast } from '../statistics.ts';
 import { parseCounts } from './counts.ts';
 import type { StateHost } from './state-host.ts';
 
 const HOST = new URL('./state-host.js', import.meta.url);
 const FULL = { megabytes: '1,10,100', hosts: '3,7', repetitions: '5' };
 const QUICK = { megabytes: '2', hosts: '2', repetitions: '1' };
+/** The lowest ratio to the rate of hashing and syncing alone, and the case that must reach it. */
+const TARGET = { case: '100 MB random to each of 3 hosts', ratio: 0.8 };
 
 interface Case {
   readonly content: 'random' | 'text';
@@ -91,6 +94,10 @@ async function measure(
     ],
     // Text is hashed after LZ4 has shrunk it.
     floor: content === 'random' ? hashingFloor(hosts + 1) : null,
+    targets: (_, [, storing]) =>
+      name === TARGET.case
+        ? [atLeast('ratio to hashing and syncing alone', TARGET.ratio, storing?.ratio.median ?? 0)]
+        : [],
     repetitions,
     warmups: quick ? 0 : 1,
     onProgress,

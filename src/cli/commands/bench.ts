@@ -51,9 +51,9 @@ export function addBenchCommand(program: Command): void {
       }
       const onProgress = (line: string): void => void process.stderr.write(`${line}\n`);
       const document = await bench.run({ quick: options.quick === true, onProgress, settings });
+      printResult(options, document, JSON.stringify(document, null, 2));
       const { verdicts } = await import('../../../bench/harness.ts');
       for (const line of verdicts(document.results)) onProgress(line);
-      printResult(options, document, JSON.stringify(document, null, 2));
     });
 }
 
