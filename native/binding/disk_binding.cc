@@ -33,11 +33,6 @@ namespace {
 
 constexpr char kThreadName[] = "dwcp-disk";
 
-// Keeps an object from being garbage-collected, for the `answer` of RunOnOwnThread to capture.
-std::shared_ptr<Napi::ObjectReference> Hold(const Napi::Value& object) {
-  return std::make_shared<Napi::ObjectReference>(Napi::Persistent(object.As<Napi::Object>()));
-}
-
 void Require(int error, const char* what) {
   if (error != 0) throw std::system_error(error, std::generic_category(), what);
 }

@@ -5,7 +5,9 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <cstdio>
 #include <deque>
 #include <memory>
 #include <string>
@@ -13,6 +15,7 @@
 #include <vector>
 
 #include "binding/own_thread.h"
+#include "crypto/sha256.h"
 #include "memory/tracking/descriptor.h"
 
 namespace dwcp {
@@ -70,11 +73,56 @@ void AllocateFile(const Napi::CallbackInfo& info) {
   });
 }
 
+// JavaScript function hashBytes(bytes, done): answers with their SHA-256.
+void HashBytes(const Napi::CallbackInfo& info) {
+  const auto bytes = info[0].As<Napi::Uint8Array>();
+  const auto digest = std::make_shared<std::string>();
+  const auto run = [data = bytes.Data(), count = bytes.ByteLength(), digest] {
+    Sha256 hash;
+    hash.Add(data, count);
+    *digest = hash.Finish();
+  };
+  RunOnOwnThread(kThreadName, info[1], run, [held = Hold(bytes), digest](Napi::Env env) {
+    return Napi::Buffer<char>::Copy(env, digest->data(), digest->size());
+  });
+}
+
+// JavaScript function acceptFile(from, to, fileBytes, hashedBytes, sha256, done).
+void AcceptFile(const Napi::CallbackInfo& info) {
+  const std::string from = info[0].As<Napi::String>(), to = info[1].As<Napi::String>();
+  const int64_t file_bytes = info[2].As<Napi::Number>(), hashed_bytes = info[3].As<Napi::Number>();
+  const auto given = info[4].As<Napi::Buffer<char>>();
+  const auto is_intact = std::make_shared<bool>(false);
+  const auto run = [=, expected = std::string(given.Data(), given.Length())] {
+    const auto require = [&](bool is_done) {
+      if (!is_done) throw std::system_error(errno, std::generic_category(), from);
+    };
+    const Descriptor file(open(from.c_str(), O_RDWR | O_CLOEXEC), from.c_str());
+    require(TEMP_FAILURE_RETRY(ftruncate(file.fd(), file_bytes)) == 0);
+    // The disk works while the file is hashed.
+    (void)sync_file_range(file.fd(), 0, 0, SYNC_FILE_RANGE_WRITE);
+    Sha256 hash;
+    char piece[64 << 10];
+    for (int64_t at = 0, got = 1; got > 0 && at < hashed_bytes; at += got) {
+      const auto wanted = static_cast<size_t>(std::min<int64_t>(sizeof piece, hashed_bytes - at));
+      got = TEMP_FAILURE_RETRY(pread(file.fd(), piece, wanted, at));
+      require(got >= 0);
+      hash.Add(piece, static_cast<size_t>(got));
+    }
+    *is_intact = hash.Finish() == expected;
+    if (*is_intact) require(fdatasync(file.fd()) == 0 && rename(from.c_str(), to.c_str()) == 0);
+  };
+  RunOnOwnThread(kThreadName, info[5], run,
+                 [is_intact](Napi::Env env) { return Napi::Boolean::New(env, *is_intact); });
+}
+
 }  // namespace
 
 void RegisterFiles(Napi::Env env, Napi::Object exports) {
   exports.Set("readWholeFile", Napi::Function::New<ReadWholeFile>(env));
   exports.Set("allocateFile", Napi::Function::New<AllocateFile>(env));
+  exports.Set("hashBytes", Napi::Function::New<HashBytes>(env));
+  exports.Set("acceptFile", Napi::Function::New<AcceptFile>(env));
   exports.Set("syncPaths", Napi::Function::New<SyncPaths>(env));
 }
 

@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include <functional>
+#include <memory>
 #include <new>
 #include <optional>
 #include <system_error>
@@ -55,6 +56,11 @@ inline void RunOnOwnThread(const char* name, const Napi::Value& done, std::funct
     caller.Release();
     throw NativeError(env, error);
   }
+}
+
+// Keeps an object from being garbage-collected, for the `answer` of RunOnOwnThread to capture.
+inline std::shared_ptr<Napi::ObjectReference> Hold(const Napi::Value& object) {
+  return std::make_shared<Napi::ObjectReference>(Napi::Persistent(object.As<Napi::Object>()));
 }
 
 }  // namespace dwcp

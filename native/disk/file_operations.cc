@@ -2,8 +2,6 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <openssl/evp.h>
-#include <openssl/sha.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/sysmacros.h>
@@ -17,6 +15,7 @@
 #include <memory>
 #include <system_error>
 
+#include "crypto/sha256.h"
 #include "disk/written_files.h"
 #include "memory/tracking/descriptor.h"
 
@@ -149,16 +148,10 @@ std::string SkipHole(Request r) {
   return Numbers(std::max(offset, end));
 }
 
-void RequireHashed(bool is_hashed) {
-  if (!is_hashed) Fail(ENOTSUP);
-}
-
 std::string HashSamples(Request r) {
-  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> hash(EVP_MD_CTX_new(),
-                                                                     EVP_MD_CTX_free);
-  RequireHashed(hash != nullptr && EVP_DigestInit_ex(hash.get(), EVP_sha256(), nullptr) == 1);
+  Sha256 hash;
   const auto add = [&](const std::string& bytes) {
-    RequireHashed(EVP_DigestUpdate(hash.get(), bytes.data(), bytes.size()) == 1);
+    hash.Add(bytes.data(), bytes.size());
     return static_cast<int64_t>(bytes.size());
   };
   add(r.text);
@@ -167,9 +160,7 @@ std::string HashSamples(Request r) {
     for (int64_t at = r.numbers[i], got = 1; got > 0 && at < end; at += got)
       got = add(ReadAt(Fd(r), at, static_cast<size_t>(end - at)));
   }
-  unsigned char digest[SHA256_DIGEST_LENGTH];
-  RequireHashed(EVP_DigestFinal_ex(hash.get(), digest, nullptr) == 1);
-  return {digest, digest + sizeof digest};
+  return hash.Finish();
 }
 
 // What an operation acts on.

@@ -54,6 +54,15 @@ export interface DiskAddon {
   readWholeFile(fd: number, done: NativeCallback<Buffer>): void;
   allocateFile(path: string, offset: number, length: number, done: NativeCallback<void>): void;
   syncPaths(paths: readonly string[], done: NativeCallback<void>): void;
+  hashBytes(bytes: Uint8Array, done: NativeCallback<Buffer>): void;
+  acceptFile(
+    from: string,
+    to: string,
+    fileBytes: number,
+    hashedBytes: number,
+    sha256: Buffer,
+    done: NativeCallback<boolean>,
+  ): void;
 }
 
 const addon = untypedAddon as DiskAddon;
@@ -248,6 +257,29 @@ export function readWholeFile(fd: number): Promise<Buffer> {
 /** Calls fsync on files or directories. They share one commit of the file system's journal. */
 export function syncPaths(paths: readonly string[]): Promise<void> {
   return callStorageAsync((done) => addon.syncPaths(paths, done));
+}
+
+/** The SHA-256 of `bytes`, from another thread. Web Crypto would copy them first. */
+export function hashBytes(bytes: Uint8Array): Promise<Buffer> {
+  return callNativeAsync((done) => addon.hashBytes(bytes, done));
+}
+
+export interface ExpectedFile {
+  readonly fileBytes: number;
+  /** The SHA-256 of the first `hashedBytes`. */
+  readonly sha256: Buffer;
+  readonly hashedBytes: number;
+}
+
+/**
+ * Sets a file's length. If it then matches its hash, syncs it, renames it and resolves with true.
+ * That is one job of one thread, whereas `node:fs` would return to the event loop after each step.
+ */
+export function acceptFile(from: string, to: string, expected: ExpectedFile): Promise<boolean> {
+  const { fileBytes, hashedBytes, sha256 } = expected;
+  return callStorageAsync((done) =>
+    addon.acceptFile(from, to, fileBytes, hashedBytes, sha256, done),
+  );
 }
 
 /** Calls fallocate, which reserves blocks without writing them. Creates a missing file. */

@@ -73,6 +73,13 @@ test('published text is sent compressed, and published state can be empty or rem
   );
 });
 
+test('chunks with zeros at either end, and equal chunks, arrive whole', async () => {
+  const holes = Buffer.alloc(6 * MIB + 5_000);
+  holes.set(randomBytes(900_000), 0);
+  holes.set(randomBytes(900_000), 2 * MIB - 900_000);
+  assert.ok(Math.min(...(await publish('holes', holes))) > 2 * MIB);
+});
+
 test('publishing fails with the name of a host that cannot store the state, and the next host still receives it', async () => {
   writeFileSync(stateDirectoryOf('b', 'blocked'), '');
   await assert.rejects(publish('blocked', image), {

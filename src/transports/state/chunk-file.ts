@@ -1,13 +1,15 @@
 /**
  * Stores one chunk of the data that hosts share with each other as a file. The file is padded to
- * whole pages so that the native transfer code can map it. LZ4 and disk I/O run on libuv's thread
- * pool. Hashing runs in slices on the event loop, because Node copies what it hashes elsewhere.
+ * whole pages so that the native transfer code can map it. Hashing, LZ4 and disk I/O run on other
+ * threads.
  */
 
+import { closeSync, open as openDescriptor } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
+import { promisify } from 'node:util';
 import { z } from 'zod';
+import { hashBytes } from '../../native.ts';
 import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
-import { sha256Hex } from '../../system/sha256.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 
@@ -17,6 +19,14 @@ const COMPRESSION_SAMPLE_BYTES = 16_384;
  * decompressing at every read.
  */
 const COMPRESSED_SIZE_RATIO_MAX = 0.75;
+
+let lz4: Promise<typeof import('lz4-napi')> | undefined;
+
+/** Each `import` resolves the package's path again. */
+function loadLz4(): NonNullable<typeof lz4> {
+  lz4 ??= import('lz4-napi');
+  return lz4;
+}
 
 export function paddedBytes({ storedBytes }: StateChunk): number {
   return Math.ceil(storedBytes / PAGE_BYTES) * PAGE_BYTES;
@@ -51,7 +61,7 @@ export async function packChunk(
 }
 
 async function compressIfSmaller(bytes: Uint8Array): Promise<Uint8Array | null> {
-  const { compress } = await import('lz4-napi');
+  const { compress } = await loadLz4();
   const packed = await compress(bytes);
   return packed.length <= COMPRESSED_SIZE_RATIO_MAX * bytes.length ? packed : null;
 }
@@ -64,7 +74,7 @@ export async function unpackChunk(
   if (stored.length === sizeBytes) return stored;
   // Check the size prefix first, because the library allocates whatever the first four bytes say.
   if (stored.length < 4 || stored.readUInt32LE() !== sizeBytes) return null;
-  const { uncompress } = await import('lz4-napi');
+  const { uncompress } = await loadLz4();
   const bytes = await uncompress(stored).catch(() => null);
   return bytes?.length === sizeBytes ? bytes : null;
 }
@@ -90,8 +100,22 @@ export async function verifyChunk(
   return isIntact;
 }
 
-function hashOf(bytes: Uint8Array): Promise<string> {
-  return new Promise((resolve) => sha256Hex.hashIncrementally([bytes], null, resolve));
+async function hashOf(bytes: Uint8Array): Promise<string> {
+  return (await hashBytes(bytes)).toString('hex');
+}
+
+/** For native code that duplicates the descriptor. Closing this one then never waits for the disk. */
+export async function withDescriptor<T>(
+  path: string,
+  flags: string,
+  duplicate: (fd: number) => T,
+): Promise<T> {
+  const fd = await promisify(openDescriptor)(path, flags, 0o600);
+  try {
+    return duplicate(fd);
+  } finally {
+    closeSync(fd);
+  }
 }
 
 export async function withFile<T>(

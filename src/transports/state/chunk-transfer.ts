@@ -2,8 +2,8 @@
  * Copies one chunk from a file on one host to a file on another, using the same native transfer
  * code as for VM memory.
  */
-import { rename, rm } from 'node:fs/promises';
-import { createPageSet, DiskImage, mapRegion, syncPaths } from '../../native.ts';
+import { rm } from 'node:fs/promises';
+import { acceptFile, createPageSet, DiskImage, mapRegion } from '../../native.ts';
 import type {
   ChunkReceiveEvent,
   ChunkReceiver,
@@ -13,7 +13,7 @@ import type { Region } from '../../ports/memory.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { paddedBytes, toStateStorageError, verifyChunk, withFile } from './chunk-file.ts';
+import { paddedBytes, toStateStorageError, withDescriptor } from './chunk-file.ts';
 
 interface RunningTransfer {
   /** Settles once the transfer has closed its file. */
@@ -56,8 +56,9 @@ export function serveChunk(
   { chunk, transferId }: ChunkTransfer,
 ): RunningTransfer {
   const lifetime = new TransferLifetime();
-  const ended = withFile(path, 'r+', ({ fd }) => {
-    const region = mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
+  const map = (fd: number): Region =>
+    mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
+  const ended = withDescriptor(path, 'r+', map).then((region) => {
     return lifetime.runUntilEnded(region, () => {
       const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
       pages.addAll();
@@ -86,9 +87,9 @@ export function receiveChunkToFile(
 ): ChunkReceiver & RunningTransfer {
   const lifetime = new TransferLifetime();
   const temporaryPath = `${path}.${transferId}`;
-  const written = withFile(temporaryPath, 'w+', async (file) => {
-    await file.truncate(paddedBytes(chunk));
-    const image = new DiskImage(paddedBytes(chunk), undefined, file.fd);
+  const fileBytes = paddedBytes(chunk);
+  const openImage = (fd: number): DiskImage => new DiskImage(fileBytes, undefined, fd);
+  const written = withDescriptor(temporaryPath, 'w+', openImage).then(async (image) => {
     const region = image.writeRegion();
     const transferEnded = lifetime.runUntilEnded(region, () => {
       const receiver = link.receivePages(
@@ -99,14 +100,14 @@ export function receiveChunkToFile(
       return receiver;
     });
     await transferEnded.finally(() => image.close({ flushes: false }));
-    const [isIntact] = await Promise.all([verifyChunk(file, chunk), syncPaths([temporaryPath])]);
-    if (!isIntact) {
+    const sha256 = Buffer.from(chunk.hash, 'hex');
+    const expected = { fileBytes, sha256, hashedBytes: chunk.storedBytes };
+    if (!(await acceptFile(temporaryPath, path, expected))) {
       const what = `received corrupt data from ${peer}: a part of "${state.name}", which an application on ${state.origin} published to the cluster, does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
         hint: 'Have the application publish the data again. If this repeats, check the disk and memory of the sending host.',
       });
     }
-    await rename(temporaryPath, path);
   });
   const ended = written.then(
     () => listener({ type: 'verified' }),

@@ -69,21 +69,23 @@ export class BulkStateDirectory {
   }
 
   /** The chunks can then be served. They need `sync` before `commit`. */
-  write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
+  async write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
     const { chunkBytes } = SHARED_STATE_LIMITS;
     const offsets = Array.from(
       { length: Math.ceil(bytes.length / chunkBytes) },
       (_, at) => at * chunkBytes,
     );
+    const names = new Set(await readdir(this.path));
     return mapConcurrently(offsets, async (offset) => {
       const { chunk, stored } = await packChunk(bytes.subarray(offset, offset + chunkBytes));
-      if (await this.#isIntact(chunk)) return chunk;
+      if (names.has(chunk.hash) && (await this.#isIntact(chunk))) return chunk;
       const temporaryPath = join(this.path, `${offset}.new`);
       await withFile(temporaryPath, 'w', async (file) => {
         await file.writeFile(stored);
         if (paddedBytes(chunk) > stored.length) await file.truncate(paddedBytes(chunk));
       });
       await rename(temporaryPath, join(this.path, chunk.hash));
+      names.add(chunk.hash);
       return chunk;
     });
   }
