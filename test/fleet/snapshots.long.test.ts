@@ -19,6 +19,8 @@ import { until, untilEqual } from '../util/until.ts';
 
 const VMS = 4_000;
 const AT_ONCE = 500;
+/** It has no agent, which would give up VMs that it never started. */
+const OWNER = 'z';
 const fleet = new Fleet([...'abcde'], ['a']);
 const shelfOf = (name: string) => join(fleet.directory, name, 'data/catch-up');
 
@@ -30,13 +32,14 @@ before(async () => {
   a.group();
   const ownership = asked.mock.calls[0]?.this as VerifyingOwnership;
   asked.mock.restore();
+  await toPromise((done) => ownership.propose([{ type: 'join', host: OWNER }], null, done));
   for (let at = 0; at <= DEFAULT_LIMITS.snapshotEveryEntries; at += AT_ONCE) {
     const vms = Array.from({ length: AT_ONCE }, (_, more) =>
       `${(at + more) % VMS}`.padStart(60, 'v'),
     );
     await Promise.all(
       vms.map((vm) =>
-        toPromise((done) => ownership.propose([{ type: 'register', vm, host: 'a' }], null, done)),
+        toPromise((done) => ownership.propose([{ type: 'register', vm, host: OWNER }], null, done)),
       ),
     );
   }
