@@ -71,6 +71,10 @@ async function use(user: string, observed: Observed, signal: AbortSignal): Promi
   }
 }
 
+function expectFailure(error: Error): void {
+  assert(error instanceof DwcpError, error);
+}
+
 /** Migrates VMs at random. The controller does so too seldom for a fault to hit a switchover. */
 async function administer(cluster: SimulatedCluster): Promise<void> {
   for (let step = 0; step < MIGRATIONS && !cluster.signal.aborted; step += 1) {
@@ -78,9 +82,33 @@ async function administer(cluster: SimulatedCluster): Promise<void> {
     if (places.length > 0) {
       const { node, vm } = anyOf(places);
       const to = anyOf(HOSTS.filter((host) => host !== node.id));
-      node.migrate(vm, { to }).done.catch((error) => assert(error instanceof DwcpError, error));
+      node.migrate(vm, { to }).done.catch(expectFailure);
     }
     await sleep(Math.random() * 250);
+  }
+}
+
+/**
+ * If a destination dies in a switchover, the source's frozen copy may be the only one, so dwcp does
+ * not fail over. An administrator powers that host off, and claims the VM on the source.
+ */
+async function claimFrozenVms(cluster: SimulatedCluster): Promise<void> {
+  for (; ; await sleep(1000)) {
+    const [frozen] = cluster
+      .nodes()
+      .flatMap((node) =>
+        node
+          .guests()
+          .flatMap(({ name, state }) => (state === 'outcomeUnknown' ? { node, name } : [])),
+      );
+    if (!frozen) return;
+    const { node, name } = frozen;
+    const from = node.owners().find(({ vm }) => vm === name)?.owner;
+    const owner = node.groupMembers().find(({ host }) => host === from);
+    if (owner?.health !== 'dead' || cluster.nodes().some(({ id }) => id === from)) continue;
+    cluster.kill(owner.host);
+    await node.claim(name, 'admin', { from: owner.host }).catch(expectFailure);
+    await cluster.restart(owner.host);
   }
 }
 
@@ -150,6 +178,7 @@ export const scenario: ClusterScenario<Observed> = {
     const users = ['ann', 'bob', 'cy'].map((user) => use(user, observed, cluster.signal));
     await Promise.all([...users, administer(cluster)]);
     observed.areFaultsOver = true;
+    await claimFrozenVms(cluster);
   },
   invariant(nodes, { ran, fed, deleted, restarted }) {
     const all = nodes.flatMap((node) => {
