@@ -1,6 +1,13 @@
 /** One host at a time makes the VMs match their records, and evens out the hosts. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DwcpError, type DwcpNode, type Lease, type StoredDocument, type VmSpec } from 'dwcp';
+import {
+  DwcpError,
+  type DwcpNode,
+  type Lease,
+  type MigrationSession,
+  type StoredDocument,
+  type VmSpec,
+} from 'dwcp';
 import { type Vm, vms } from './records.js';
 
 const ROUND_MS = 500;
@@ -12,6 +19,7 @@ export class Controller {
   readonly #guard: { ifHeld: Lease };
   /** The VMs that have a step under way. A slow one must not hold up the others. */
   readonly #busy = new Set<string>();
+  readonly #migrations = new Map<string, MigrationSession>();
 
   constructor(node: DwcpNode, specOf: (memoryMib: number) => VmSpec, lease: Lease) {
     this.#node = node;
@@ -32,6 +40,9 @@ export class Controller {
     ]);
     const defined = new Set(definitions.map(({ vm }) => vm));
     const owners = new Map(this.#node.owners().map(({ vm, owner }) => [vm, owner]));
+    // A migration may take minutes, which a VM that is to be off must not wait for.
+    for (const { name, value } of records)
+      if (value.state !== 'running') this.#migrations.get(name)?.cancel();
     const idle = records.filter(({ name }) => !wasBusy.has(name));
     for (const record of idle) {
       const { name, value } = record;
@@ -51,7 +62,10 @@ export class Controller {
     if (owner === undefined) return this.#node.vms.start(name, this.#guard);
     if (owner !== vm.host) return this.#update(record, { ...vm, host: owner });
     const to = this.#emptierHostFor(name);
-    return to && this.#node.migrate(name, { to, ...this.#guard }).done;
+    if (to === undefined) return undefined;
+    const migration = this.#node.migrate(name, { to, ...this.#guard });
+    this.#migrations.set(name, migration);
+    return migration.done.finally(() => this.#migrations.delete(name));
   }
 
   /** A start that timed out may still happen, until the definition is gone. Only then is a VM off. */

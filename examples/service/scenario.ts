@@ -89,26 +89,27 @@ async function administer(cluster: SimulatedCluster): Promise<void> {
 }
 
 /**
- * If a destination dies in a switchover, the source's frozen copy may be the only one, so dwcp does
- * not fail over. An administrator powers that host off, and claims the VM on the source.
+ * Two kinds of VM of a dead host do not fail over: one that it was stopping, and one whose frozen
+ * copy on a migration's source may be the last. An administrator powers the host off, and claims them.
  */
-async function claimFrozenVms(cluster: SimulatedCluster): Promise<void> {
+async function claimLeftVms(cluster: SimulatedCluster, { fed }: Observed): Promise<void> {
   for (; ; await sleep(1000)) {
-    const [frozen] = cluster
-      .nodes()
-      .flatMap((node) =>
-        node
-          .guests()
-          .flatMap(({ name, state }) => (state === 'outcomeUnknown' ? { node, name } : [])),
-      );
-    if (!frozen) return;
-    const { node, name } = frozen;
-    const from = node.owners().find(({ vm }) => vm === name)?.owner;
-    const owner = node.groupMembers().find(({ host }) => host === from);
-    if (owner?.health !== 'dead' || cluster.nodes().some(({ id }) => id === from)) continue;
-    cluster.kill(owner.host);
-    await node.claim(name, 'admin', { from: owner.host }).catch(expectFailure);
-    await cluster.restart(owner.host);
+    const nodes = cluster.nodes();
+    const left = nodes.flatMap((node) =>
+      node.owners().flatMap(({ vm, owner }) => {
+        const isFrozen = node.guests().some(({ name }) => name === vm);
+        const isStopping = (fed.get(vm)?.state ?? 'running') !== 'running';
+        const isAway = !nodes.some(({ id }) => id === owner);
+        return isAway && (isFrozen || isStopping) ? { node, vm, owner, isFrozen } : [];
+      }),
+    );
+    const next = left.find(({ isFrozen }) => isFrozen) ?? left[0];
+    if (!next) return;
+    const { node, vm, owner } = next;
+    if (node.groupMembers().find(({ host }) => host === owner)?.health !== 'dead') continue;
+    cluster.kill(owner);
+    await node.claim(vm, 'admin', { from: owner }).catch(expectFailure);
+    await cluster.restart(owner);
   }
 }
 
@@ -178,7 +179,7 @@ export const scenario: ClusterScenario<Observed> = {
     const users = ['ann', 'bob', 'cy'].map((user) => use(user, observed, cluster.signal));
     await Promise.all([...users, administer(cluster)]);
     observed.areFaultsOver = true;
-    await claimFrozenVms(cluster);
+    await claimLeftVms(cluster, observed);
   },
   invariant(nodes, { ran, fed, deleted, restarted }) {
     const all = nodes.flatMap((node) => {
