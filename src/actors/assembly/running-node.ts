@@ -218,7 +218,7 @@ export class RunningNode implements DwcpNode {
   }
 
   guests(): readonly GuestStatus[] {
-    return [...this.#node.view.guests.values()];
+    return this.#node.view.currentGuests();
   }
 
   peers(): readonly PeerStatus[] {

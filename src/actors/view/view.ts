@@ -32,6 +32,13 @@ import { Causes } from './causes.ts';
 import { MigrationFlagTracker } from './migration-flag-tracker.ts';
 import { LocalVmProblems } from './vm-problems.ts';
 
+const PHASES_AFTER_FREEZE: ReadonlySet<MigrationStatus['phase']> = new Set([
+  'committing',
+  'postcopy',
+  'verifying',
+  'outcomeUnknown',
+]);
+
 /** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;
 const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
@@ -140,6 +147,18 @@ export class NodeView {
       before.epoch === status.epoch &&
       before.pid === status.pid;
     if (!isUnchanged) this.events$.next({ type: 'guest', guest: status.name, status });
+  }
+
+  /** A VM's state is polled, and would say `running` while its destination already runs it. */
+  currentGuests(): readonly GuestStatus[] {
+    const frozen = this.unfinishedMigrations()
+      .filter(({ side, phase }) => side === 'source' && PHASES_AFTER_FREEZE.has(phase))
+      .map(({ guest }) => guest);
+    return [...this.guests.values()].map((guest) =>
+      guest.state === 'running' && frozen.includes(guest.name)
+        ? { ...guest, state: 'fenced' }
+        : guest,
+    );
   }
 
   removeGuest(guest: string): void {

@@ -129,6 +129,24 @@ test("a run warns of an agent's handler that the test calls, if that outlives it
   assert.equal(await warningsOf('test', 200, 100), '');
 });
 
+test('no two nodes report a migrating VM as running at the same time', async () => {
+  const runners = (nodes: readonly DwcpNode[]) =>
+    nodes.filter((node) => node.guests().some(({ state }) => state === 'running'));
+  const { violation } = await run({
+    hosts: 3,
+    guests: { 'host-0': ['x'] },
+    timing: { chaosUs: 1 },
+    operator: async (cluster) => {
+      await sleep(500);
+      for (const to of ['host-1', 'host-2', 'host-0', 'host-1'])
+        await runners(cluster.nodes())[0]?.migrate('x', { to }).done;
+    },
+    invariant: (nodes) => runners(nodes).length <= 1,
+    settled: (nodes) => runners(nodes)[0]?.id === 'host-1',
+  });
+  assert.equal(violation, null);
+});
+
 const FAILING: readonly [string, Partial<ClusterOptions<unknown>>, string, RegExp][] = [
   [
     'the operator callback throws after a delay',
