@@ -1,13 +1,6 @@
 /** One host at a time makes the VMs match their records, and evens out the hosts. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  DwcpError,
-  type DwcpNode,
-  type Lease,
-  type MigrationSession,
-  type StoredDocument,
-  type VmSpec,
-} from 'dwcp';
+import { DwcpError, type DwcpNode, type Lease, type StoredDocument, type VmSpec } from 'dwcp';
 import { type Vm, vms } from './records.js';
 
 const ROUND_MS = 500;
@@ -19,7 +12,6 @@ export class Controller {
   readonly #guard: { ifHeld: Lease };
   /** The VMs that have a step under way. A slow one must not hold up the others. */
   readonly #busy = new Set<string>();
-  readonly #migrations = new Map<string, MigrationSession>();
 
   constructor(node: DwcpNode, specOf: (memoryMib: number) => VmSpec, lease: Lease) {
     this.#node = node;
@@ -40,9 +32,6 @@ export class Controller {
     ]);
     const defined = new Set(definitions.map(({ vm }) => vm));
     const owners = new Map(this.#node.owners().map(({ vm, owner }) => [vm, owner]));
-    // A migration may take minutes, which a VM that is to be off must not wait for.
-    for (const { name, value } of records)
-      if (value.state !== 'running') this.#migrations.get(name)?.cancel();
     const idle = records.filter(({ name }) => !wasBusy.has(name));
     for (const record of idle) {
       const { name, value } = record;
@@ -62,10 +51,7 @@ export class Controller {
     if (owner === undefined) return this.#node.vms.start(name, this.#guard);
     if (owner !== vm.host) return this.#update(record, { ...vm, host: owner });
     const to = this.#emptierHostFor(name);
-    if (to === undefined) return undefined;
-    const migration = this.#node.migrate(name, { to, ...this.#guard });
-    this.#migrations.set(name, migration);
-    return migration.done.finally(() => this.#migrations.delete(name));
+    return to && this.#node.migrate(name, { to, ...this.#guard }).done;
   }
 
   /** A start that timed out may still happen, until the definition is gone. Only then is a VM off. */
@@ -92,6 +78,21 @@ export class Controller {
     if (!emptiest || fullest?.vms[0] !== name) return undefined;
     return fullest.vms.length - emptiest.vms.length > 1 ? emptiest.host : undefined;
   }
+}
+
+/**
+ * Runs on every host. A VM cannot be stopped while it migrates, which may take minutes. So its source
+ * cancels that, whoever has asked for it.
+ */
+export async function cancelNeedlessMigrations(node: DwcpNode, signal: AbortSignal): Promise<void> {
+  const round = async (): Promise<void> => {
+    for (const { migrationId, guest, side, phase } of node.migrations()) {
+      if (side !== 'source' || (phase !== 'preflight' && phase !== 'precopy')) continue;
+      const record = await vms(node).get(guest);
+      if (record && record.value.state !== 'running') await node.cancel(migrationId);
+    }
+  };
+  for (; ; await sleep(ROUND_MS, null, { signal })) await round().catch(leaveToNextRound);
 }
 
 /** A failed call proves nothing about its VM, so the next round looks again. */

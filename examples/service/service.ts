@@ -1,7 +1,7 @@
 /** A VM service for tenants. main.ts runs it on real hosts, and scenario.ts on simulated ones. */
 import type { DwcpNode, VmSpec } from 'dwcp';
 import { api } from './api.js';
-import { Controller } from './controller.js';
+import { Controller, cancelNeedlessMigrations } from './controller.js';
 import { meter } from './meter.js';
 
 export interface Settings {
@@ -23,7 +23,10 @@ export async function serve(
   const app = api(node);
   try {
     await app.listen({ ...settings.listen });
-    await meter(node, settings.directory, signal);
+    await Promise.all([
+      meter(node, settings.directory, signal),
+      cancelNeedlessMigrations(node, signal),
+    ]);
   } finally {
     await app.close();
   }
