@@ -162,27 +162,23 @@ export class VmAdopter {
     // Keep a VM of this name from starting until the log answers, because the pending `unregister`
     // would remove the new VM's log entry.
     this.#vmsBeingAdopted.add(vm);
-    const stop = {
-      kind: 'stop',
-      reason: 'it was declared off',
-      ...view.causes.find('stop', vm),
-    } as const;
-    ownership.propose(
-      [
-        {
-          type: 'unregister',
-          vm,
-          host,
-          epoch: ownershipEntry.epoch,
-          ...(isConfirmedOff && { event: stop }),
-        },
-      ],
-      null,
-      (answered) => {
-        this.#vmsBeingAdopted.delete(vm);
-        done(answered);
-      },
-    );
+    const event = this.#noteOfGivingUp(vm, isConfirmedOff);
+    const command = { type: 'unregister', vm, host, epoch: ownershipEntry.epoch, event } as const;
+    ownership.propose([command], null, (answered) => {
+      this.#vmsBeingAdopted.delete(vm);
+      done(answered);
+    });
+  }
+
+  /** The log uses `detail` only to close a start that has no result yet. */
+  #noteOfGivingUp(vm: string, isConfirmedOff: boolean): EventNote {
+    const { offRecords, view } = this.#dependencies;
+    const cause = view.causes.find('stop', vm);
+    // The agent itself confirms that a domain is off, if its last agent left the launch unfinished.
+    const isOwnFinding = cause === undefined && offRecords.unfinishedStartStage(vm) === 'launching';
+    return isConfirmedOff && !isOwnFinding
+      ? { kind: 'stop', reason: 'it was declared off', ...cause }
+      : { detail: 'it was interrupted, because its host or agent went down' };
   }
 
   strandedVms(): readonly StrandedVm[] {

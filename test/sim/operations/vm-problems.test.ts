@@ -91,18 +91,26 @@ for (const [kind, features] of Object.entries(KINDS)) {
     }));
 }
 
-it('an interrupted start leaves a VM without an owner, which starts again', () =>
-  play(['sharedDisk', 'fencing'], function* ({ op, owner, other, run, causesAfter }) {
-    const { journal, world } = op.site;
-    assert.equal(yield* run({ type: 'stop', vm, force: true }), '');
-    const losePower = (): void => op.site.machine(owner).powerOff(SECOND_US, false);
-    let isArmed = true;
-    journal.on('copyStarted', () => {
-      if (isArmed) world.schedule(world.nowUs + 1, 'fault', owner.name, null, losePower);
-      isArmed = false;
-    });
-    yield* run({ type: 'start', vm, host: owner.name });
-    assert.equal(op.ownerOf(other, vm), owner);
-    assert.deepEqual([yield* causesAfter(10), op.ownerOf(other, vm)], ['', null]);
-    assert.equal(yield* run({ type: 'start', vm, host: other.name }), '');
-  }));
+for (const [kind, features] of Object.entries(KINDS)) {
+  it(`${kind}: an interrupted start leaves a VM without an owner, says why, and can be repeated`, () =>
+    play([...features, 'fencing'], function* ({ op, owner, other, run, causesAfter }) {
+      const { journal, world } = op.site;
+      assert.equal(yield* run({ type: 'stop', vm, force: true }), '');
+      const losePower = (): void => op.site.machine(owner).powerOff(SECOND_US, false);
+      let isArmed = true;
+      journal.on('copyStarted', () => {
+        if (isArmed) world.schedule(world.nowUs + 1, 'fault', owner.name, null, losePower);
+        isArmed = false;
+      });
+      yield* run({ type: 'start', vm, host: owner.name });
+      assert.equal(op.ownerOf(other, vm), owner);
+      assert.deepEqual([yield* causesAfter(10), op.ownerOf(other, vm)], ['', null]);
+      const events = op.site.agents.node(other)?.log.machine.events.about({ vm }) ?? [];
+      const last = events.findLast(({ kind }) => kind === 'start' || kind === 'stop');
+      assert.deepEqual(
+        [last?.kind, last?.result, last?.detail],
+        ['start', 'failed', 'it was interrupted, because its host or agent went down'],
+      );
+      assert.equal(yield* run({ type: 'start', vm, host: other.name }), '');
+    }));
+}
