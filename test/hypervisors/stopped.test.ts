@@ -88,6 +88,7 @@ test('arriving state replaces only what its VM has left, unless the operator giv
   const nvram = { file: create('db_VARS.fd', 'notes'), use: 'state' } as const;
   const refusal = /the file exists and is not what this VM left there/;
   await assert.rejects(admit(nvram), refusal);
+  await assert.rejects(admit(nvram), { hint: /failover.*--disk it=\S+db_VARS.fd --overwrite/ });
   await admit(nvram, { options: { diskChoices: { it: nvram.file }, overwriteDisks: true } });
   await admit(nvram, { left: 'variables' });
   await assert.rejects(admit({ ...nvram, file: create('copy.fd', 'variables') }), refusal);

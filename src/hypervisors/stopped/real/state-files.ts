@@ -85,8 +85,8 @@ export async function checkStateReplaceable(
   const note = await storage.readFile(notePath).catch(nullIfAbsentOrDenied);
   if (note?.includes(await hashOf(file))) return;
   throw refusal(
-    'the file exists and is not what this VM left there',
-    `Make that path free on the destination. If both hosts see the same file, pass ${shell`--disk ${name}=shared`}.`,
+    'the file exists and is not what this VM left there by a migration',
+    `It may be from before a failover, or from release 0.3.0. If it is this VM's old state, pass ${shell`--disk ${name}=${file} --overwrite`}, which keeps it as ${file}${REPLACED_SUFFIX}. If both hosts see the same file, pass ${shell`--disk ${name}=shared`}.`,
   );
 }
 
