@@ -2,6 +2,8 @@
  * Implements `Ownership`, the interface through which the agent reads and changes who may run each
  * VM. Reads use the locally applied log, and proposals go to the owner actor.
  */
+
+import type { ClusterEvent } from '../../ports/events.ts';
 import type {
   ClusterView,
   CommandBatch,
@@ -126,6 +128,10 @@ export class LogBackedOwnership implements EraOwnership {
 
   hasCaughtUp(): boolean {
     return this.#log.hasCaughtUp;
+  }
+
+  events(): readonly ClusterEvent[] {
+    return this.#log.machine.events.list();
   }
 
   history(vm: string): VmHistory | null {

@@ -4,6 +4,7 @@
  * commit waits for that entry, and no VM may migrate to a quarantined host.
  */
 
+import type { ClusterEvent } from '../../ports/events.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
 import type {
   CommandBatch,
@@ -126,6 +127,10 @@ export class VerifyingOwnership implements Ownership {
 
   hasCaughtUp(): boolean {
     return this.#inner.hasCaughtUp?.() ?? true;
+  }
+
+  events(): readonly ClusterEvent[] {
+    return this.#inner.events?.() ?? [];
   }
 
   history(vm: string): VmHistory | null {

@@ -4,6 +4,7 @@
  */
 
 import type { dwcp } from '#wire';
+import type { ClusterEvent } from '../../ports/events.ts';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import type { Digests, WriteSample } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
@@ -16,6 +17,7 @@ import {
   type SourceResult,
   SourceStateMachine,
 } from '../../protocols/migration/source.ts';
+import { isLive } from '../../protocols/migration/types.ts';
 import type { FrozenCopyStatus } from '../../protocols/ownership/claim.ts';
 import { assert } from '../../util/assert.ts';
 import {
@@ -103,7 +105,12 @@ export class SourceSession {
     const history = options.ownership.history(parameters.guestName);
     this.#ownershipHistory = history;
     const facts = { isLinkUp: link !== null, history, isFrozenProcessGone: options.guest === null };
-    this.#machine = new SourceStateMachine({ ...options, self: from, ...facts });
+    this.#machine = new SourceStateMachine({
+      ...options,
+      self: from,
+      events: this.#events(),
+      ...facts,
+    });
     this.#report = new SourceReportBuilder(options, this.#machine, context.nowUs());
     if (isRestoredFrozen) reportIfGuestRunning(options, context);
     if (isRestoredFrozen || isResumedPrecopy || options.guest === null)
@@ -188,7 +195,13 @@ export class SourceSession {
     const history = ownership.history(parameters.guestName);
     if (history === this.#ownershipHistory) return;
     this.#ownershipHistory = history;
-    this.#step({ type: 'history', history, vm: ownership.get(parameters.guestName) }, context);
+    const vm = ownership.get(parameters.guestName);
+    this.#step({ type: 'history', history, events: this.#events(), vm }, context);
+  }
+
+  #events(): readonly ClusterEvent[] {
+    const { ownership, parameters } = this.#options;
+    return isLive(parameters) ? [] : (ownership.events?.() ?? []);
   }
 
   #sampleWritesIfDue(context: Context): void {

@@ -1,4 +1,5 @@
 import type { Completion } from '../../util/errors.ts';
+import type { ClusterEvent } from '../events.ts';
 import type { VmHistory } from '../ownership/history.ts';
 import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 import type { GroupConsensus } from './group.ts';
@@ -49,6 +50,8 @@ export interface Ownership {
    * keeps no histories, which it does from data format 3 on.
    */
   history(vm: string): VmHistory | null;
+  /** The cluster's latest events as applied on this host, oldest first. */
+  events?(): readonly ClusterEvent[];
   /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */
   onChange(listener: (vm: string, now: VmOwnership | null) => void): void;
   group(): GroupView;

@@ -16,7 +16,11 @@ import type { FrozenCopyOutcome, FrozenCopyStatus } from '../ownership/claim.ts'
 import { protocolViolation } from './errors.ts';
 import { abortUnlessIrreversible, cancelMigration, onPeerAborted } from './source/abort.ts';
 import { needsResumeOrDiscardChoice, provesNeverRanAtDestination } from './source/claimed-copy.ts';
-import { askWhetherVmResumed, enterResumeUnconfirmed } from './source/confirmation.ts';
+import {
+  askWhetherVmResumed,
+  enterResumeUnconfirmed,
+  renewStoppedVmAdvice,
+} from './source/confirmation.ts';
 import {
   onEarlyComparisonTimeout,
   onEarlyDigestsComputed,
@@ -296,6 +300,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'foundRunning':
       return onVmFoundRunningHere(state);
     case 'history':
+      state.events = input.events ?? [];
       return onHistoryAndOwnerChanged(state, input.history, input.vm);
   }
 }
@@ -400,6 +405,7 @@ function onRecordStored(state: SourceState, token: string, outcome: Outcome<void
 
 function onLinkUp(state: SourceState, peerRestarted: boolean): void {
   state.isLinkUp = true;
+  renewStoppedVmAdvice(state);
   state.hasPeerLostDigests ||= peerRestarted && state.isPastNoReturn;
   onLinkRestored(state, peerRestarted);
   if (state.phase === 'committed' || state.phase === 'unconfirmed')
@@ -413,6 +419,7 @@ function onLinkUp(state: SourceState, peerRestarted: boolean): void {
 
 function onLinkDown(state: SourceState, error: DwcpError, isRefusal: boolean): void {
   state.isLinkUp = false;
+  renewStoppedVmAdvice(state);
   state.wasDisconnectedAfterFreeze ||= state.isPastNoReturn;
   if (state.phase === 'frozen') return enterOutcomeUnknown(state, error);
   if (state.phase === 'committed') return enterResumeUnconfirmed(state, error.message);

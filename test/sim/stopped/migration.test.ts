@@ -9,6 +9,13 @@ import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { HOSTS, Site } from './site.ts';
 
+function crashSourceAfterCommit(site: Site): void {
+  const { group } = site;
+  site.migrate('a', 'b');
+  group.until(() => group.node('b').view.heldStoppedVms.has('db'), 'b holds the VM');
+  group.host('a').crash();
+}
+
 test('a stopped VM migrates there and back, and can start as soon as its receipt has come', () => {
   const site = new Site(false);
   for (const [at, [from, to]] of (
@@ -73,6 +80,21 @@ for (const isShared of [false, true]) {
     assert.deepEqual([...site.readyHosts], ['b']);
   });
 
+  test(`a source that died after the commit lets go of a VM with ${disks} disks that was started since`, () => {
+    const site = new Site(isShared);
+    const { group } = site;
+    crashSourceAfterCommit(site);
+    group.until(() => group.node('b').ownership.get('db') === null, 'b has settled the VM');
+    site.run('b', new Start('db', 'b', group.node('b').vms.knowledge));
+    assert.deepEqual(site.bootedHosts, ['b']);
+    site.restart('a');
+    site.pass(10);
+    assert.deepEqual(
+      [site.sourceStatus().phase, [...site.readyHosts], site.departedHosts],
+      ['completed', ['b'], ['a']],
+    );
+  });
+
   for (const claimant of ['a', 'c']) {
     test(`the source keeps a VM with ${disks} disks that ${claimant} claims from a destination that died after the commit`, () => {
       const site = new Site(isShared);
@@ -89,6 +111,51 @@ for (const isShared of [false, true]) {
     });
   }
 }
+
+test('a source that died after the commit keeps a VM that was claimed before it was in place', () => {
+  const site = new Site(true);
+  const { group } = site;
+  site.settleError = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd does not run');
+  crashSourceAfterCommit(site);
+  site.pass(5);
+  const { ownership } = group.node('c');
+  const epoch = ownership.get('db')?.epoch ?? 0;
+  ownership.propose(
+    [{ type: 'claim', vm: 'db', host: 'c', epoch, operator: 'op' }],
+    null,
+    () => {},
+  );
+  group.until(() => ownership.get('db')?.owner === 'c', 'c has claimed the VM');
+  site.run('c', new Start('db', 'c', group.node('c').vms.knowledge));
+  assert.ok(site.bootedHosts.includes('c'));
+  site.restart('a');
+  site.pass(10);
+  const { phase, error } = site.sourceStatus();
+  assert.deepEqual([phase, [...site.readyHosts], site.departedHosts], ['failed', ['a'], []]);
+  assert.match(`${error?.hint}`, /a keeps its files, and a domain's snapshots/);
+});
+
+test("a VM that is slow to settle points to its destination's log, and to a claim only while that host is unreachable", () => {
+  const site = new Site(false);
+  site.settleError = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd does not run');
+  const adviceAfter = (seconds: number): string => {
+    site.pass(seconds);
+    const { reason, error } = site.sourceStatus();
+    assert.equal(reason, `${error?.message}. ${error?.hint}`);
+    assert.doesNotMatch(reason, /process|paused|runs/);
+    return reason;
+  };
+  site.migrate('a', 'b');
+  const slow = adviceAfter(15);
+  assert.match(slow, /has not put it in place.*see the agent's log on b/);
+  assert.doesNotMatch(slow, /claim|answer/);
+  site.group.host('b').crash();
+  assert.match(adviceAfter(30), /dwcp vm claim db --host-is-fenced --from b/);
+  site.restart('b');
+  assert.equal(adviceAfter(30), slow);
+  site.settleError = null;
+  site.awaitReceipt();
+});
 
 test('a failed migration leaves autostart as it was', () => {
   const site = new Site(false);
@@ -116,7 +183,6 @@ test('a failed migration leaves autostart as it was', () => {
 
   site.bootId = 'next boot';
   group.host('a').crash();
-  group.host('a').restart();
-  group.agents.boot(group.host('a'));
+  site.restart('a');
   group.until(() => site.bootedHosts.includes('a'), 'autostart boots the VM', 60);
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { NO_VM_PORTS } from '../../../sim/agents/no-vm-ports.ts';
 import { simStoppedVmHost } from '../../../sim/hypervisor/stopped.ts';
 import type { SimHost } from '../../../sim/world/world.ts';
-import type { MigrationReceipt } from '../../../src/api.ts';
+import type { MigrationReceipt, MigrationStatus } from '../../../src/api.ts';
 import { answerLater } from '../../../src/hypervisors/stopped/no-memory.ts';
 import type { StoppedVm, StoppedVmHost } from '../../../src/ports/stopped-vm.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
@@ -24,6 +24,8 @@ export class Site {
   /** The hosts on which the VM is ready to start. */
   readonly readyHosts: Set<string> = new Set(['a']);
   readonly bootedHosts: string[] = [];
+  /** The hosts that have noted the state that the VM left. */
+  readonly departedHosts: string[] = [];
   onRecord: (host: SimHost) => void = () => {};
   /** For the agents that start from now on. */
   bootId: string = 'boot';
@@ -89,6 +91,16 @@ export class Site {
     return this.result?.ok ? this.result.value : assert.fail(this.result?.error);
   }
 
+  restart(name: string): void {
+    this.group.host(name).restart();
+    this.group.agents.boot(this.group.host(name));
+  }
+
+  /** What a says of its migration of the VM. */
+  sourceStatus(): MigrationStatus {
+    return this.group.node('a').view.migrations.get('m1') ?? assert.fail();
+  }
+
   pass(seconds: number): void {
     this.group.world.run(this.group.world.nowUs + seconds * SECOND_US);
   }
@@ -125,6 +137,7 @@ export class Site {
           if (arrived !== null) this.readyHosts.add(host.name);
           done(succeeded(undefined));
         }),
+      noteDeparture: () => void this.departedHosts.push(host.name),
       retire: (_name, _vm, done) =>
         slowly(() => {
           this.readyHosts.delete(host.name);

@@ -4,6 +4,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
+import { isLive } from '../types.ts';
 import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
 /** The retry interval when the cluster's log rejects a proposal or the peer does not answer. */
@@ -23,14 +24,35 @@ export function awaitPeerResumeConfirmation(state: SourceState): void {
 }
 
 export function enterResumeUnconfirmed(state: SourceState, why: string): void {
-  const { parameters, to } = state.options;
-  const { guestName, epoch } = parameters;
-  const message = `${to} owns "${guestName}" now, but has not confirmed that it runs there: ${why} (epoch ${epoch})`;
-  const hint = `The VM's process on the source stays paused until ${to} answers. If you are certain that ${to} is dead or powered off, run: ${shell`dwcp vm claim ${guestName} --host-is-fenced --from ${to}`}`;
+  const [message, hint] = describeUnconfirmed(state, why);
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // Put the hint into the progress text, because clients that watch a migration are shown no error
   // until it has failed.
   state.enterPhase('unconfirmed', `${message}. ${hint}`);
+}
+
+/** The advice for a stopped VM depends on the link, so call this when that changes. */
+export function renewStoppedVmAdvice(state: SourceState): void {
+  if (state.phase === 'unconfirmed' && !isLive(state.options.parameters))
+    enterResumeUnconfirmed(state, '');
+}
+
+function describeUnconfirmed(
+  { options: { parameters, to }, isLinkUp }: SourceState,
+  why: string,
+): readonly [message: string, hint: string] {
+  const { guestName, epoch } = parameters;
+  const owns = `${to} owns "${guestName}" now`;
+  const claim = `If you are certain that ${to} is dead or powered off, run: ${shell`dwcp vm claim ${guestName} --host-is-fenced --from ${to}`}`;
+  if (isLive(parameters))
+    return [
+      `${owns}, but has not confirmed that it runs there: ${why} (epoch ${epoch})`,
+      `The VM's process on the source stays paused until ${to} answers. ${claim}`,
+    ];
+  const advice = isLinkUp
+    ? `If that lasts, see the agent's log on ${to}.`
+    : `${to} is not connected. ${claim}`;
+  return [`${owns}, but has not put it in place yet`, `The VM cannot start until then. ${advice}`];
 }
 
 /**

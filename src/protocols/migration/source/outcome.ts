@@ -36,6 +36,7 @@ import {
 } from './postcopy.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
+import { hasArrivedStopped, stoppedVmKeptError } from './stopped.ts';
 import { startVerification } from './verification.ts';
 
 /**
@@ -68,9 +69,15 @@ export function enterOutcomeUnknown(state: SourceState, cause: DwcpError): void 
   const { parameters, to } = state.options;
   state.abortCause = cause;
   state.cancelTimer('outcome');
-  const message = `"${parameters.guestName}" is paused for the switchover to ${to}, and ${cause.message}`;
-  const hint =
-    'The VM stays paused until the source learns whether the cluster completed or aborted the migration, which needs a quorum. It then resumes automatically on the right host.';
+  const until =
+    'until the source learns whether the cluster completed or aborted the migration, which needs a quorum';
+  const [stage, hint] = isLive(parameters)
+    ? [
+        'is paused for the switchover',
+        `The VM stays paused ${until}. It then resumes automatically on the right host.`,
+      ]
+    : ['is being handed over', `The VM cannot start ${until}.`];
+  const message = `"${parameters.guestName}" ${stage} to ${to}, and ${cause.message}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   state.enterPhase('outcomeUnknown', `${message}. ${hint}`);
   proposeAbortToLearnOwner(state);
@@ -294,7 +301,10 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
   const ownerText = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
   state.logDecision('lost', ownerText);
   doubtArrivalUnlessLive(state, vm);
-  if (isDestinationMissingPages(state)) {
+  if (!isLive(state.options.parameters)) {
+    state.isVmLostOrReassigned = true;
+    state.failure = stoppedVmKeptError(state);
+  } else if (isDestinationMissingPages(state)) {
     state.isVmLostOrReassigned = true;
     const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
@@ -353,13 +363,6 @@ function isAwaitingOutcome({ phase }: SourceState): boolean {
 /** Whether the commit is applied here and the source is waiting to hear that the VM runs. */
 function isAwaitingPeerResume({ phase }: SourceState): boolean {
   return phase === 'committed' || phase === 'unconfirmed' || phase === 'switching';
-}
-
-/** A destination unregisters a stopped VM once it is in place, so only the history tells of that. */
-function hasArrivedStopped({ options, vmHistory }: SourceState): boolean {
-  const { epoch } = options.parameters;
-  const hasLeftHere = vmHistory?.lastEpoch === epoch && vmHistory.migratedFrom === options.self;
-  return !isLive(options.parameters) && hasLeftHere;
 }
 
 /** Whether this migration gave the VM its current owner. */

@@ -1,5 +1,6 @@
 /** Inputs, effects and results of the source's half of a migration. */
 
+import type { ClusterEvent } from '../../../ports/events.ts';
 import type {
   IncomingEndpoint,
   OutgoingMigration,
@@ -197,6 +198,7 @@ export type SourceInput =
   | {
       readonly type: 'history';
       readonly history: VmHistory | null;
+      readonly events?: readonly ClusterEvent[];
       readonly vm: VmOwnership | null;
     };
 
@@ -330,6 +332,8 @@ export interface SourceOptions extends SourceMigrationSpec {
    * migration begins.
    */
   readonly history?: VmHistory | null;
+  /** The cluster's events at the same moment. Only the migration of a stopped VM needs them. */
+  readonly events?: readonly ClusterEvent[];
   /** The agent restarted, and found that the frozen VM's process no longer exists. */
   readonly isFrozenProcessGone?: boolean;
 }
