@@ -97,7 +97,9 @@ async function claimLeftVms(cluster: SimulatedCluster, { fed }: Observed): Promi
     const nodes = cluster.nodes();
     const left = nodes.flatMap((node) =>
       node.owners().flatMap(({ vm, owner }) => {
-        const isFrozen = node.guests().some(({ name }) => name === vm);
+        const isFrozen = node
+          .guests()
+          .some(({ name, state }) => name === vm && state === 'outcomeUnknown');
         const isStopping = (fed.get(vm)?.state ?? 'running') !== 'running';
         const isAway = !nodes.some(({ id }) => id === owner);
         return isAway && (isFrozen || isStopping) ? { node, vm, owner, isFrozen } : [];
