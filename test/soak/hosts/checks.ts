@@ -1,4 +1,5 @@
 /** What the operator checks once the cluster has recovered. Each check returns its problems. */
+import type { VmSurvival } from '../../../src/ports/vms.ts';
 
 /** `qemuHosts` names a host once for each QEMU of the VM that runs there. */
 export function qemuProblems(vm: string, qemuHosts: readonly string[]): readonly string[] {
@@ -13,4 +14,16 @@ export function ownerProblems(
 ): readonly string[] {
   const owner = listed.find(({ name }) => name === vm)?.host ?? 'no host';
   return owner === runsOn ? [] : [`${vm} runs on ${runsOn}, but ${owner} owns it`];
+}
+
+/** A protected VM fails over only while its host's lease covers it. */
+export function leaseProblems(
+  vm: string,
+  listed: readonly {
+    readonly name: string;
+    readonly survival?: Pick<VmSurvival, 'by' | 'obstacle'>;
+  }[],
+): readonly string[] {
+  const survival = listed.find(({ name }) => name === vm)?.survival;
+  return survival?.by === 'lease' ? [] : [`no lease covers ${vm}: ${survival?.obstacle}`];
 }

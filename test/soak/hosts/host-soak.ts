@@ -6,6 +6,7 @@ import { Draw } from '../../integration/faults/draw.ts';
 import { until } from '../../util/until.ts';
 import { Guests } from './guests.ts';
 import { isFrozen, Operator, WITHIN_MS } from './operator.ts';
+import { judgeResets } from './resets.ts';
 import { judgeRestarts, type SourceView, wasCommittedTo } from './restarts.ts';
 import {
   type Fault,
@@ -13,12 +14,12 @@ import {
   LASTS_UNTIL_FAILOVER,
   othersThan,
   pick,
+  rebootsVm,
   type Step,
-  TAKES_HOST_DOWN,
 } from './schedule.ts';
 import { type Reading, readUsage } from './usage.ts';
 import type { Verdict } from './verdict.ts';
-import { canFailOver, createVm, VMS, type Vm } from './vms.ts';
+import { createVm, isProtected, VMS, type Vm } from './vms.ts';
 
 const AGENT = /^\S*(?:node|dwcp) .*\bagent --config/;
 const LIBVIRTD = /^\S*\/libvirtd /;
@@ -28,7 +29,7 @@ const TICKS_PER_FULL_CHECK = 1024;
 interface StepResult {
   /** How the step's migrations ended. */
   readonly summary: string;
-  /** The VM whose migration was committed to the host that went down. */
+  /** The VM whose migration was committed to the host that failed. */
   readonly committed?: Vm | undefined;
 }
 
@@ -40,12 +41,10 @@ export class HostSoak {
   readonly operator: Operator;
   readonly #lab: LibvirtCluster;
   readonly #verdict: Verdict;
-  readonly #fenceAfterMs: number;
 
-  constructor(lab: LibvirtCluster, verdict: Verdict, fenceAfterMs: number) {
+  constructor(lab: LibvirtCluster, verdict: Verdict) {
     this.#lab = lab;
     this.#verdict = verdict;
-    this.#fenceAfterMs = fenceAfterMs;
     this.guests = new Guests(lab.hosts, verdict);
     this.operator = new Operator(lab, this.guests, verdict);
   }
@@ -53,6 +52,7 @@ export class HostSoak {
   /** Each VM migrates once, so that faults can be timed by how long that takes. */
   async begin(): Promise<void> {
     for (const vm of VMS) await createVm(this.#lab, vm);
+    await this.#lab.dwcp('a', 'vm', 'protect', ...VMS.filter(isProtected).map(({ name }) => name));
     await this.operator.recover();
     for (const vm of VMS) await this.operator.migrate(vm, othersThan(vm.firstHost)[0] as string);
     await this.operator.recover();
@@ -64,6 +64,14 @@ export class HostSoak {
     const wanted = VMS.map((vm) => ({ vm, tick: tickOf(vm) + TICKS_PER_FULL_CHECK }));
     const isDone = (): boolean => wanted.every(({ vm, tick }) => tickOf(vm) >= tick);
     await until(isDone, 'the last checks of the guests', { withinMs: WITHIN_MS });
+  }
+
+  /** Reads the journals from their beginning, so a later call makes up for a host that is off. */
+  async checkGuards(): Promise<void> {
+    const journals = new Map<string, string>();
+    for (const host of this.#lab.hosts.filter(({ isOn }) => isOn))
+      journals.set(host.name, await host.journal('-u', 'dwcp-guard'));
+    judgeResets(journals, this.#verdict);
   }
 
   usage(host: string): readonly Reading[] {
@@ -83,6 +91,7 @@ export class HostSoak {
     const agents = HOSTS.filter((host) => this.#agentPid(host) !== pids.get(host));
     const vms = before.map(({ vm, boots }) => ({
       name: vm.name,
+      isProtected: isProtected(vm),
       lastHosts: this.guests.of(vm).hostsBeforeBoots.slice(boots),
       wasCommitted: vm === committed,
     }));
@@ -114,10 +123,11 @@ export class HostSoak {
     const [from, to] = role === 'source' ? [host, peer] : [peer, host];
     const migrant = role === null ? null : pick(draw, VMS);
     if (migrant !== null) await this.#place(migrant, from);
-    // A host is fenced only for a VM that can fail over.
-    const candidates = VMS.filter((vm) => vm !== migrant && canFailOver(vm));
+    // The failover needs a protected VM that stays on the host.
+    const candidates = VMS.filter((vm) => vm !== migrant && isProtected(vm));
     if (LASTS_UNTIL_FAILOVER.includes(fault)) await this.#place(pick(draw, candidates), host);
-    const residents = VMS.filter((vm) => vm !== migrant && this.guests.hostOf(vm) === host);
+    // This includes a VM that is leaving, but not one that is arriving, which no lease may cover yet.
+    const residents = VMS.filter((vm) => this.guests.hostOf(vm) === host);
     if (migrant === null) {
       const endFault = await this.#inject(fault, step, residents);
       await endFault?.();
@@ -130,9 +140,9 @@ export class HostSoak {
     await delay(step.share * this.operator.migrationMs(migrant));
     if (ending === null) this.operator.count('faults during a migration');
     const endFault = await this.#inject(fault, step, residents);
-    const isDestinationDown = role === 'destination' && TAKES_HOST_DOWN.includes(fault);
+    const mayReboot = role === 'destination' && rebootsVm(fault, isProtected(migrant));
     // Ask before a failover or a restart can give the VM another owner.
-    const atOutage = isDestinationDown ? await this.#sourceView(from, migrant) : null;
+    const atOutage = mayReboot ? await this.#sourceView(from, migrant) : null;
     await endFault?.();
     if (!this.#verdict.isFatal) await this.operator.recover();
     const isOver = (): string | null => ending ?? (this.#verdict.isFatal ? migrant.name : null);
@@ -157,6 +167,7 @@ export class HostSoak {
     if (this.guests.hostOf(vm) === host) return;
     await this.operator.migrate(vm, host);
     await this.operator.awaitRunning([vm]);
+    await this.operator.awaitLeases(host);
   }
 
   /** systemd restarts what is killed. A host that goes down is left off. */
@@ -198,19 +209,9 @@ export class HostSoak {
   }
 
   async #awaitFailover(host: string, residents: readonly Vm[]): Promise<void> {
-    const vms = residents.filter(canFailOver);
-    await this.operator.awaitRunning(vms, host, this.#fenceAfterMs + WITHIN_MS);
-    if (this.#verdict.isFatal) return;
-    this.operator.count('VMs failed over', vms.length);
-    // A VM that was migrating fails over too, and its fencing command would end the host's next boot.
-    const listed = await Promise.all(
-      othersThan(host).map((each) => this.#lab.client(each).guests()),
-    );
-    const frozen = listed.flat().filter(isFrozen);
-    const others = VMS.filter(
-      (vm) => canFailOver(vm) && !frozen.some(({ name }) => name === vm.name),
-    );
-    await this.operator.awaitRunning(others, host);
+    const vms = residents.filter(isProtected);
+    await this.operator.awaitRunning(vms, host);
+    if (!this.#verdict.isFatal) this.operator.count('VMs that left a silent host', vms.length);
   }
 
   #agentPid(host: string): number | undefined {

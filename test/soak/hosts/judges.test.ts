@@ -15,11 +15,12 @@ import { type TestContext, test } from 'node:test';
 import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
 import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
-import { ownerProblems, qemuProblems } from './checks.ts';
+import { leaseProblems, ownerProblems, qemuProblems } from './checks.ts';
 import { GuestHistory } from './guest-history.ts';
 import { Guests } from './guests.ts';
 import { LogReader } from './log-reader.ts';
 import { Operator } from './operator.ts';
+import { judgeResets } from './resets.ts';
 import { type Step, sparedHost, stepsOf, TAKES_HOST_DOWN } from './schedule.ts';
 import { judgeGrowth, readUsage } from './usage.ts';
 import { type Criterion, Verdict } from './verdict.ts';
@@ -147,6 +148,49 @@ test('a VM that runs on a host that does not own it is a problem', () => {
   assert.deepEqual(ownerProblems('web', 'a', listed), []);
   assert.deepEqual(ownerProblems('web', 'b', listed), ['web runs on b, but a owns it']);
   assert.deepEqual(ownerProblems('web', 'a', []), ['web runs on a, but no host owns it']);
+});
+
+test('a protected VM that no lease covers is a problem', () => {
+  const listed = [
+    { name: 'db', survival: { by: 'lease', obstacle: null } },
+    { name: 'web', survival: { by: null, obstacle: 'no guard' } },
+  ] as const;
+  assert.deepEqual(leaseProblems('db', listed), []);
+  assert.deepEqual(leaseProblems('web', listed), ['no lease covers web: no guard']);
+});
+
+const GUARD = {
+  starts: 'a dwcp-guard[80]: listening at /run/dwcp-guard/socket',
+  arms: 'a dwcp-guard[80]: armed the watchdog: stand-in',
+  disarms: 'a dwcp-guard[80]: disarmed the watchdog',
+  starves: 'a dwcp-guard[80]: a real watchdog would reset the host now',
+  stops: 'a systemd[1]: dwcp-guard.service: Deactivated successfully.',
+  crashes: 'a systemd[1]: dwcp-guard.service: Main process exited, code=killed, status=6/ABRT',
+};
+
+function resetVerdict(...events: readonly (keyof typeof GUARD)[]): Verdict {
+  const verdict = new Verdict();
+  judgeResets(new Map([['a', events.map((event) => GUARD[event]).join('\n')]]), verdict);
+  return verdict;
+}
+
+test('a guard that starves its watchdog, or ends with it armed, fails the check "no healthy host reset"', () => {
+  for (const fault of ['starves', 'stops', 'crashes'] as const) {
+    const { failed } = resetVerdict('starts', 'arms', fault, 'starts', 'arms', 'disarms');
+    assert.deepEqual(failed, ['no healthy host reset'], fault);
+  }
+});
+
+test('neither a reboot nor a power cut counts as a reset', () => {
+  assert.deepEqual(resetVerdict('starts', 'arms', 'disarms', 'stops', 'starts').failed, []);
+  // The journal may get systemd's line before the guard's last one.
+  assert.deepEqual(resetVerdict('starts', 'arms', 'stops', 'disarms', 'starts').failed, []);
+  assert.deepEqual(resetVerdict('starts', 'arms', 'starts', 'stops').failed, []);
+});
+
+test('if no watchdog was ever armed, resets are reported as not judged instead of passed', () => {
+  assert.match(resetVerdict('starts').lines().join('\n'), /not judged +no healthy host reset/);
+  assert.match(resetVerdict('starts', 'arms').lines().join('\n'), /ok +no healthy host reset/);
 });
 
 function growthVerdict(

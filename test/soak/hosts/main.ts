@@ -1,9 +1,8 @@
-/** `npm run soak:hosts`: three stock hosts under migrations, drains, reboots, kills and cuts. */
+/** `npm run soak:hosts`: three stock hosts with protected VMs, under migrations, drains, reboots, kills and cuts. */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { FENCING_COMMAND } from '../../../bench/libvirt/cluster/fencing.ts';
 import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { checkout } from '../../../src/util/checkout.ts';
 import { HostSoak } from './host-soak.ts';
@@ -15,19 +14,16 @@ import { VMS } from './vms.ts';
 interface Options {
   readonly minutes: number;
   readonly seed: number;
-  readonly fenceAfter: number;
 }
 
 const program: Command = new Command('npm run soak:hosts --')
   .option('--minutes <n>', 'begin no step after this long', Number, 120)
   .option('--seed <n>', 'of the steps', Number, 1)
-  .option('--fence-after <sec>', 'fencing.afterMs in seconds, at least 45', Number, 120)
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse();
-const { minutes, seed, fenceAfter } = program.opts<Options>();
+const { minutes, seed } = program.opts<Options>();
 if (!(minutes > 0)) program.error('--minutes takes a number above 0');
 if (!Number.isInteger(seed) || seed < 0) program.error('--seed takes a whole number');
-if (!(fenceAfter >= 45)) program.error('--fence-after must outlast the short cuts: at least 45');
 
 mkdirSync(join(checkout, 'build/soak'), { recursive: true });
 const logDirectory = mkdtempSync(join(checkout, `build/soak/seed-${seed}-`));
@@ -38,12 +34,12 @@ const samples: Sample[] = [];
 log(
   `seed ${seed}, ${minutes} minutes; the agent of ${spared} is never restarted; logs in ${logDirectory}`,
 );
-const fencing = { command: FENCING_COMMAND, afterMs: fenceAfter * 1000 };
-await withLibvirtCluster({ hosts: HOSTS, settings: { fencing } }, async (lab) => {
-  const soak = new HostSoak(lab, verdict, fencing.afterMs);
-  await run(soak).catch((error) =>
-    verdict.fail('no failed operation', `the soak was aborted: ${error.stack}`),
-  );
+await withLibvirtCluster({ hosts: HOSTS }, async (lab) => {
+  const soak = new HostSoak(lab, verdict);
+  const abort = (error: Error): void =>
+    verdict.fail('no failed operation', `the soak was aborted: ${error.stack}`);
+  await run(soak).catch(abort);
+  await soak.checkGuards().catch(abort);
   soak.guests.close();
   report(soak);
   if (verdict.failed.length > 0) await keepLogs(lab);
@@ -63,6 +59,7 @@ async function run(soak: HostSoak): Promise<void> {
     const summary = await soak.take(step);
     if (summary !== '') log(`${' '.repeat(20)}${summary}`);
     if (verdict.isFatal) return;
+    await soak.checkGuards();
     for (const host of HOSTS) {
       const sample = { atSec: elapsedSec(), host, readings: soak.usage(host) };
       samples.push(sample);

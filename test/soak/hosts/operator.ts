@@ -4,16 +4,17 @@ import type { GuestStatus } from '../../../src/api/status.ts';
 import { hasEnded } from '../../util/cluster.ts';
 import { differenceOfEnding } from '../../util/no-difference.ts';
 import { anyError, until, WaitTimeout } from '../../util/until.ts';
-import { ownerProblems, qemuProblems } from './checks.ts';
+import { leaseProblems, ownerProblems, qemuProblems } from './checks.ts';
 import type { Guests } from './guests.ts';
 import { HOSTS } from './schedule.ts';
 import type { Criterion, Verdict } from './verdict.ts';
-import { qemuPattern, VMS, type Vm } from './vms.ts';
+import { isProtected, qemuPattern, VMS, type Vm } from './vms.ts';
 
 export const WITHIN_MS = 300_000;
 /** A guest counts this far in half a second. */
 const TICKS_OF_PROGRESS = 25;
 const CLAIM_AFTER_MS = 20_000;
+const LEASE_WITHIN_MS = 60_000;
 
 export function isFrozen({ state }: GuestStatus): boolean {
   return state === 'fenced' || state === 'outcomeUnknown';
@@ -97,7 +98,18 @@ export class Operator {
     );
   }
 
-  /** Powers all hosts on, and waits until each VM runs in one QEMU, on the host that owns it. */
+  /** A lease covers a VM a moment after it starts or arrives. `host` must know of that arrival. */
+  async awaitLeases(host: string): Promise<void> {
+    await this.#expect('no failed operation', LEASE_WITHIN_MS, async () => {
+      const listed = await this.#lab.client(host).clusterVms();
+      return VMS.filter(isProtected).flatMap(({ name }) => leaseProblems(name, listed));
+    });
+  }
+
+  /**
+   * Powers all hosts on, and waits until each VM runs in one QEMU, on the host that owns it, and the
+   * protected ones would fail over again.
+   */
   async recover(): Promise<void> {
     const lab = this.#lab;
     const rebooted = lab.hosts.filter(({ isOn }) => !isOn).map(({ name }) => name);
@@ -124,6 +136,7 @@ export class Operator {
       const listed = await lab.client('a').clusterVms();
       return VMS.flatMap((vm) => ownerProblems(vm.name, this.#guests.hostOf(vm), listed));
     });
+    await this.awaitLeases('a');
   }
 
   async #unsettledVms(): Promise<readonly string[]> {

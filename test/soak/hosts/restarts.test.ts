@@ -2,7 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GuestHistory } from './guest-history.ts';
-import { judgeRestarts, type Restarts, type SourceView, wasCommittedTo } from './restarts.ts';
+import {
+  judgeRestarts,
+  type Restarts,
+  type SourceView,
+  type VmReboots,
+  wasCommittedTo,
+} from './restarts.ts';
 import { type Step, TAKES_HOST_DOWN } from './schedule.ts';
 import { type Criterion, Verdict } from './verdict.ts';
 
@@ -15,8 +21,8 @@ function failuresOf(action: Step['action'], restarts: Partial<Restarts>): readon
   return verdict.failed;
 }
 
-function rebooted(lastHosts: readonly string[], wasCommitted = false): Partial<Restarts> {
-  return { vms: [{ name: 'web', lastHosts, wasCommitted }] };
+function rebooted(lastHosts: readonly string[], more: Partial<VmReboots> = {}): Partial<Restarts> {
+  return { vms: [{ name: 'web', isProtected: true, lastHosts, wasCommitted: false, ...more }] };
 }
 
 function view(owner: string, epoch: number, isFrozen = false): SourceView {
@@ -28,7 +34,7 @@ test('an agent may restart only if it was killed or its host went down', () => {
     assert.deepEqual(failuresOf(action, { agents: ['b'] }), []);
     assert.deepEqual(failuresOf(action, { agents: ['a', 'b'] }), FAILED);
   }
-  for (const action of ['libvirtd kill', 'partition', 'drain'] as const)
+  for (const action of ['libvirtd kill', 'partition', 'partition until failover', 'drain'] as const)
     assert.deepEqual(failuresOf(action, { agents: ['b'] }), FAILED);
 });
 
@@ -42,13 +48,21 @@ test('a VM may boot once after its host went down, but not twice', () => {
 test('a VM may not reboot while its host stays up', () => {
   for (const action of ['agent kill', 'libvirtd kill', 'partition', 'migration'] as const) {
     assert.deepEqual(failuresOf(action, rebooted([])), []);
-    assert.deepEqual(failuresOf(action, rebooted(['b'], true)), FAILED);
+    assert.deepEqual(failuresOf(action, rebooted(['b'], { wasCommitted: true })), FAILED);
   }
+});
+
+test('a long partition excuses one boot of a protected VM of that host, and of no other VM', () => {
+  const action = 'partition until failover';
+  assert.deepEqual(failuresOf(action, rebooted(['b'])), []);
+  assert.deepEqual(failuresOf(action, rebooted(['b', 'a'])), FAILED);
+  assert.deepEqual(failuresOf(action, rebooted(['a'])), FAILED);
+  assert.deepEqual(failuresOf(action, rebooted(['b'], { isProtected: false })), FAILED);
 });
 
 test('a power cut excuses the reboot of a VM last seen elsewhere only if its migration to the failed host committed', () => {
   assert.deepEqual(failuresOf('power cut', rebooted(['a'])), FAILED);
-  assert.deepEqual(failuresOf('power cut', rebooted(['a'], true)), []);
+  assert.deepEqual(failuresOf('power cut', rebooted(['a'], { wasCommitted: true })), []);
 });
 
 test('a migration counts as uncommitted if its destination goes down before the switchover, wherever the VM restarts', () => {

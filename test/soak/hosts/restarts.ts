@@ -1,6 +1,6 @@
 /** Decides which restarts of agents and VMs a step of the soak explains. */
 import type { VmOwner } from '../../../src/api/status.ts';
-import { type Step, TAKES_HOST_DOWN } from './schedule.ts';
+import { rebootsVm, type Step, TAKES_HOST_DOWN } from './schedule.ts';
 import type { Verdict } from './verdict.ts';
 
 /** What the source of a migration knows about the VM at one moment. */
@@ -11,6 +11,7 @@ export interface SourceView {
 
 export interface VmReboots {
   readonly name: string;
+  readonly isProtected: boolean;
   /** For each boot during the step, the host on which the guest had last counted. */
   readonly lastHosts: readonly (string | null)[];
   /** A migration gave the VM to the step's host, where it may have had no time to count. */
@@ -37,7 +38,7 @@ export function wasCommittedTo(
   return atOutage.isFrozen && afterRecovery.ownership?.epoch !== atOutage.ownership?.epoch;
 }
 
-/** A VM may boot once, and only if it was on a host that went down. */
+/** A VM may boot once, and only if its host went down or it failed over. */
 export function judgeRestarts(
   { action, host }: Pick<Step, 'action' | 'host'>,
   { agents, vms }: Restarts,
@@ -50,8 +51,9 @@ export function judgeRestarts(
     const hasCause = name === host && (isDown || action === 'agent kill');
     if (!hasCause) fail(`the agent of ${name} restarted`);
   }
-  for (const { name, lastHosts, wasCommitted } of vms) {
-    const bootsAllowed = isDown && (lastHosts[0] === host || wasCommitted) ? 1 : 0;
+  for (const { name, isProtected, lastHosts, wasCommitted } of vms) {
+    const wasOnHost = lastHosts[0] === host || wasCommitted;
+    const bootsAllowed = wasOnHost && rebootsVm(action, isProtected) ? 1 : 0;
     if (lastHosts.length > bootsAllowed)
       fail(`${name} rebooted after running on ${lastHosts.join(', and again after running on ')}`);
   }

@@ -22,12 +22,17 @@ export const LASTS_UNTIL_FAILOVER: readonly Fault[] = [
   'partition until failover',
 ];
 
-/** The host's VMs have to boot again after these. */
+/** The host's agent and all its VMs have to start again after these. */
 export const TAKES_HOST_DOWN: readonly (Operation | Fault)[] = [
   'reboot',
   'power cut',
-  ...LASTS_UNTIL_FAILOVER,
+  'power cut until failover',
 ];
+
+/** Whether a VM on the step's host has to boot again. A host that is cut off keeps its unprotected VMs. */
+export function rebootsVm(action: Operation | Fault, isProtected: boolean): boolean {
+  return TAKES_HOST_DOWN.includes(action) || (isProtected && action === 'partition until failover');
+}
 
 export interface Step {
   readonly action: Operation | Fault;
@@ -38,13 +43,13 @@ export interface Step {
   readonly role: 'source' | 'destination' | null;
   /** When the fault comes, as a share of the time that the VM's last migration took. */
   readonly share: number;
-  /** How long a cut lasts. Links time out after 15 s. */
+  /** How long a cut lasts. Protected VMs pause after 13 s, and links time out after 15 s. */
   readonly outageMs: number;
   /** For the choices that depend on where the VMs are. */
   readonly seed: number;
 }
 
-/** Failovers take minutes and so come once. Every entry has its turn before any repeats. */
+/** Failovers take a minute and so come once. Every entry has its turn before any repeats. */
 const DECK: readonly (readonly [Operation | Fault, isDuringMigration: boolean | null])[] = [
   ...[...OPERATIONS, ...OPERATIONS].map((action) => [action, false] as const),
   ...FAULTS.map((action) => [action, LASTS_UNTIL_FAILOVER.includes(action) ? null : true] as const),

@@ -5,6 +5,7 @@ const CRITERIA = [
   'no lost write',
   'no corrupt memory',
   'no VM left off',
+  'no healthy host reset',
   'no restart without a cause',
   'no failed operation',
   'no growth',

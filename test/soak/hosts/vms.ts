@@ -25,7 +25,8 @@ export const VMS: readonly Vm[] = [
   { ...GUEST, name: 'plain', firstHost: 'a', isPlain: true },
 ];
 
-export function canFailOver(vm: Vm): boolean {
+/** A VM with a local disk cannot be protected. */
+export function isProtected(vm: Vm): boolean {
   return vm.disk?.on === 'shared';
 }
 
@@ -40,7 +41,7 @@ export async function createVm(lab: LibvirtCluster, vm: Vm): Promise<void> {
   if (!vm.isPlain) {
     await lab.launch(firstHost, vm);
     // Without autostart, a VM with a local disk stays off after its host's reboot.
-    if (!canFailOver(vm)) await host.virsh('autostart', name);
+    if (!isProtected(vm)) await host.virsh('autostart', name);
     await host.run('dwcp', 'vm', 'adopt', '--libvirt', name, '--shared-disk', lab.shared);
     return;
   }
