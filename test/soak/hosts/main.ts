@@ -9,7 +9,7 @@ import { HostSoak } from './host-soak.ts';
 import { HOSTS, type Step, sparedHost, stepsOf } from './schedule.ts';
 import { judgeGrowth, type Sample } from './usage.ts';
 import { Verdict } from './verdict.ts';
-import { VMS } from './vms.ts';
+import { SETTINGS, VMS } from './vms.ts';
 
 interface Options {
   readonly minutes: number;
@@ -34,7 +34,7 @@ const samples: Sample[] = [];
 log(
   `seed ${seed}, ${minutes} minutes; the agent of ${spared} is never restarted; logs in ${logDirectory}`,
 );
-await withLibvirtCluster({ hosts: HOSTS }, async (lab) => {
+await withLibvirtCluster({ hosts: HOSTS, settings: SETTINGS }, async (lab) => {
   const soak = new HostSoak(lab, verdict);
   const abort = (error: Error): void =>
     verdict.fail('no failed operation', `the soak was aborted: ${error.stack}`);

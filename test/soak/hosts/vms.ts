@@ -1,10 +1,13 @@
 /** The VMs of the soak, set up as the README and the docs describe. */
+import { dirname } from 'node:path';
+import type { Settings } from '../../../bench/libvirt/cluster/agent.ts';
 import {
   buildFirmware,
   type DomainPlan,
   imageOf,
   serialPath,
 } from '../../../bench/libvirt/cluster/domains.ts';
+import { SHARED } from '../../../bench/libvirt/cluster/host.ts';
 import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 
 export interface Vm extends DomainPlan {
@@ -24,6 +27,11 @@ export const VMS: readonly Vm[] = [
   { ...GUEST, name: 'local', firstHost: 'c', disk: { on: 'local' }, gainsSharedRam: true },
   { ...GUEST, name: 'plain', firstHost: 'a', isPlain: true },
 ];
+
+/** The plain VM logs beside the domains, which `dwcp init` does not allow by itself. */
+export const SETTINGS: Settings = {
+  qemu: { allow: { paths: [SHARED, dirname(serialPath('plain'))] } },
+};
 
 /** A VM with a local disk cannot be protected. */
 export function isProtected(vm: Vm): boolean {
