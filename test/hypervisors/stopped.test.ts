@@ -4,7 +4,9 @@ import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
+import { openSnapshotStore } from '../../src/hypervisors/libvirt/real/snapshots.ts';
 import { StoppedDomainDriver } from '../../src/hypervisors/libvirt/real/stopped-vm.ts';
+import { packSnapshots } from '../../src/hypervisors/libvirt/snapshots.ts';
 import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import { stoppedQemuDriver } from '../../src/hypervisors/qemu/driver/stopped-vm.ts';
 import { realStoppedVmHost } from '../../src/hypervisors/stopped/real/host.ts';
@@ -12,11 +14,12 @@ import { findStateFiles } from '../../src/hypervisors/stopped/real/state-files.t
 import { fingerprintOfImage } from '../../src/hypervisors/storage/image-files.ts';
 import { writeRecords } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import type { MigrationRequestOptions } from '../../src/ports/hypervisor.ts';
+import type { Snapshot } from '../../src/ports/libvirt/daemon.ts';
 import type { UsedFile, VmFile } from '../../src/ports/stopped-vm.ts';
 import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { selectFiles } from '../../src/protocols/vms/stopped/files.ts';
 import { systemClock } from '../../src/system/clock.ts';
-import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-stopped-'));
@@ -118,8 +121,8 @@ test('a TPM of which only a backup is left does not stay behind unnoticed', asyn
   await assert.rejects(findStateFiles(tpm, false), /only a backup of it is left/);
 });
 
-function domainDriver(libvirt: object): StoppedDomainDriver {
-  return new StoppedDomainDriver({} as never, libvirt as never);
+function domainDriver(libvirt: object, host: object = {}): StoppedDomainDriver {
+  return new StoppedDomainDriver(host as never, libvirt as never);
 }
 
 test('a domain does not leave without its snapshots while libvirtd is stopped', async () => {
@@ -129,6 +132,53 @@ test('a domain does not leave without its snapshots while libvirtd is stopped', 
     domainDriver({ isPresent: () => false, read }).read(logged as never),
     /libvirt does not run/,
   );
+});
+
+test("a stopped domain's snapshots are defined once, kept if refused, and deleted children first", async () => {
+  const uuid = '00000000-0000-4000-8000-000000000001';
+  const xml = `<domain><name>db</name><uuid>${uuid}</uuid></domain>`;
+  const snapshotOf = (name: string): Snapshot => {
+    const snapshotXml = `<domainsnapshot><name>${name}</name>${xml}</domainsnapshot>`;
+    return { kind: 'snapshot', name, xml: snapshotXml, isCurrent: false };
+  };
+  const snapshots = packSnapshots(['parent', 'child'].map(snapshotOf)) ?? assert.fail();
+  const domain = { kind: 'libvirt', uuid, xml, snapshots } as const;
+  const answer =
+    (value?: unknown) =>
+    (...args: unknown[]) =>
+      (args.at(-1) as Completion<unknown>)(succeeded(value));
+  const listed: Snapshot[] = [];
+  const deleted: string[] = [];
+  let refusedName = 'child';
+  const connection = {
+    snapshots: answer(listed),
+    defineSnapshot: (_: unknown, snapshot: Snapshot, done: Completion<unknown>) =>
+      done(
+        snapshot.name === refusedName
+          ? failed(new DwcpError('ERR_DWCP_GUEST_FAILED', 'no'))
+          : succeeded(listed.push(snapshot)),
+      ),
+    deleteSnapshotMetadata: (_: unknown, { name }: Snapshot, done: Completion<unknown>) =>
+      done(succeeded(deleted.push(name))),
+    close: () => {},
+  };
+  const store = openSnapshotStore(join(dataDir, 'domains'));
+  const driver = domainDriver(
+    { isPresent: () => true, read: answer({ uuid }), define: answer(), undefine: answer() },
+    {
+      clock: systemClock(),
+      snapshots: store,
+      daemon: { connect: answer(connection) },
+      checkXmlAndFiles: answer(),
+    },
+  );
+  await driver.install('db', domain);
+  assert.deepEqual([listed.length, store.has(uuid)], [1, true]);
+  refusedName = '';
+  await driver.install('db', domain);
+  assert.deepEqual([listed.length, store.has(uuid)], [2, false]);
+  await driver.undefine('db', domain);
+  assert.deepEqual(deleted, ['child', 'parent']);
 });
 
 test("libvirt's other domains count as users of their UEFI variables", async () => {

@@ -21,6 +21,8 @@ import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 
 type PackedSnapshots = Pick<DomainLaunch, 'uuid' | 'snapshots'>;
+/** A running or a stopped domain. */
+export type SnapshotOwner = Pick<Domain, 'host' | 'id' | 'ask'>;
 
 const SNAPSHOTS_JSON_BYTES_MAX = 8 << 20;
 /** Half of what launch data may have. Snapshots repeat the domain's XML, so hundreds fit. */
@@ -40,6 +42,14 @@ export function* stashSnapshotMetadata(
   const { host, id } = domain;
   if (snapshots.length === 0) return;
   yield* call<void>((done) => host.snapshots.write(id.uuid, snapshots, done));
+  yield* deleteSnapshotMetadata(domain, snapshots);
+}
+
+export function* deleteSnapshotMetadata(
+  domain: SnapshotOwner,
+  snapshots: readonly Snapshot[],
+): Steps<void> {
+  const { id } = domain;
   // Children go first, so that libvirt gives none a new parent.
   for (const snapshot of [...snapshots].reverse())
     yield* call<void>((done) =>
@@ -48,7 +58,7 @@ export function* stashSnapshotMetadata(
 }
 
 /** Gives libvirt what was set aside or has arrived. After a failure it may be called again. */
-export function* restoreSnapshots(domain: Domain): Steps<void> {
+export function* restoreSnapshots(domain: SnapshotOwner): Steps<void> {
   const { host, id } = domain;
   if (!host.snapshots.has(id.uuid)) return;
   const stored = yield* call<readonly Snapshot[]>((done) => host.snapshots.read(id.uuid, done));
@@ -70,7 +80,7 @@ export function missingFrom(
   );
 }
 
-function listSnapshots(domain: Domain): Steps<readonly Snapshot[]> {
+export function listSnapshots(domain: SnapshotOwner): Steps<readonly Snapshot[]> {
   return call((done) => domain.ask((libvirt, next) => libvirt.snapshots(domain.id, next), done));
 }
 

@@ -20,9 +20,18 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { shell } from '../../../util/shell.ts';
-import { runSteps } from '../../../util/steps.ts';
+import { runSteps, type Steps } from '../../../util/steps.ts';
 import { domainNameConflictError, unmanagedCopyError } from '../local-libvirt.ts';
-import { missingFrom, packSnapshots, unpackSnapshots, validateSnapshots } from '../snapshots.ts';
+import {
+  deleteSnapshotMetadata,
+  listSnapshots,
+  missingFrom,
+  packSnapshots,
+  restoreSnapshots,
+  type SnapshotOwner,
+  unpackSnapshots,
+  validateSnapshots,
+} from '../snapshots.ts';
 
 export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   readonly disks: DiskHost;
@@ -88,14 +97,8 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     await this.#readInactive(id);
     await this.#define(domain);
     if (snapshots.length === 0) return;
-    const store = this.#host.snapshots;
-    await toPromise((done) => store.write(id.uuid, snapshots, done));
-    await this.#connected(async (libvirt) => {
-      const listed = await listSnapshots(libvirt, id);
-      for (const snapshot of missingFrom(listed, snapshots))
-        await toPromise((done) => libvirt.defineSnapshot(id, snapshot, done));
-      store.remove(id.uuid);
-    }).catch((error) => {
+    await toPromise((done) => this.#host.snapshots.write(id.uuid, snapshots, done));
+    await this.#connected(id, restoreSnapshots).catch((error) => {
       // A snapshot that libvirt refuses must not keep the VM from starting. The agent keeps it, and
       // reports it once the VM runs.
       if (!this.#libvirt.isPresent()) throw error;
@@ -106,10 +109,8 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     const id = { name, uuid: domain.uuid };
     this.#host.snapshots.remove(id.uuid);
     if ((await this.#readInactive(id)) === null) return;
-    await this.#connected(async (libvirt) => {
-      const snapshots = await listSnapshots(libvirt, id);
-      for (const snapshot of [...snapshots].reverse())
-        await toPromise((done) => libvirt.deleteSnapshotMetadata(id, snapshot, done));
+    await this.#connected(id, function* (owner) {
+      yield* deleteSnapshotMetadata(owner, yield* listSnapshots(owner));
     });
     await toPromise((done) => this.#libvirt.undefine(name, domain, done));
   }
@@ -135,27 +136,26 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   /** Includes those that an earlier migration could not yet give back to libvirt. */
   async #snapshotsOf(id: DomainId): Promise<readonly Snapshot[]> {
     const store = this.#host.snapshots;
-    const listed = await this.#connected((libvirt) => listSnapshots(libvirt, id));
+    const listed = await this.#connected(id, listSnapshots);
     if (!store.has(id.uuid)) return listed;
     const stored = await toPromise<readonly Snapshot[]>((done) => store.read(id.uuid, done));
     return [...listed, ...missingFrom(listed, stored)];
   }
 
   #validSnapshotsOf(name: string, launch: StoppedDomain): Promise<readonly Snapshot[]> {
+    return this.#run(validateSnapshots(this.#host, { name, launch }));
+  }
+
+  async #connected<T>(id: DomainId, work: (owner: SnapshotOwner) => Steps<T>): Promise<T> {
     const host = this.#host;
-    return toPromise((done) =>
-      runSteps(host.clock, validateSnapshots(host, { name, launch }), done),
-    );
+    const libvirt = await toPromise<LibvirtConnection>((done) => host.daemon.connect(done));
+    const owner: SnapshotOwner = { host, id, ask: (request, done) => request(libvirt, done) };
+    return await this.#run(work(owner)).finally(() => libvirt.close());
   }
 
-  async #connected<T>(work: (libvirt: LibvirtConnection) => Promise<T>): Promise<T> {
-    const libvirt = await toPromise<LibvirtConnection>((done) => this.#host.daemon.connect(done));
-    return await work(libvirt).finally(() => libvirt.close());
+  #run<T>(steps: Steps<T>): Promise<T> {
+    return toPromise((done) => runSteps(this.#host.clock, steps, done));
   }
-}
-
-function listSnapshots(libvirt: LibvirtConnection, id: DomainId): Promise<readonly Snapshot[]> {
-  return toPromise((done) => libvirt.snapshots(id, done));
 }
 
 function noLibvirtError(name: string): DwcpError {
