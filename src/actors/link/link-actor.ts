@@ -15,7 +15,7 @@ export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage>
     name: `link-${options.peer.id}`,
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => {
-      const link = new Link(options);
+      const link = new Link(options, context.self);
       link.start(context);
       return link;
     },

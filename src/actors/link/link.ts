@@ -77,7 +77,7 @@ export class Link {
   /** The code of the last refusal that was logged since the link was up. */
   #loggedRefusalCode: string | null = null;
 
-  constructor(options: LinkOptions) {
+  constructor(options: LinkOptions, self: LinkContext['self']) {
     const { links, peer } = options;
     this.#options = options;
     this.#peer = peer.id;
@@ -98,7 +98,10 @@ export class Link {
       onBroken: (error, context) => this.#fail(error, context),
     });
     this.#handshakeFactory = new LinkHandshakeFactory(options);
-    this.#bulk = new ReusableBulkLink(links, peer.id, this.#modeController);
+    this.#bulk = new ReusableBulkLink(links, peer.id, this.#modeController, () => {
+      // This runs for every send, so a busy link is spared the message.
+      if (this.#session?.established?.streams.isIdle) self.tell({ type: 'sending' });
+    });
   }
 
   start(context: LinkContext): void {
@@ -297,9 +300,7 @@ export class Link {
     const { control } = agreement.peerAddresses;
     if (isDiallable(control))
       context.effect(() => links.onAddressAnnounced?.(peer.id, control, true));
-    const bulk = this.#bulk.openOrReuseForSession(session.channel, agreement, () => {
-      if (this.#session?.established?.streams.isIdle) context.self.tell({ type: 'sending' });
-    });
+    const bulk = this.#bulk.openOrReuseForSession(session.channel, agreement);
     if (agreement.features.includes(CONTENT_CACHE_FEATURE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
     const { number } = session;

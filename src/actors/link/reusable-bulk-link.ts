@@ -15,24 +15,27 @@ export class ReusableBulkLink {
   readonly #linksOptions: LinksOptions;
   readonly #peer: string;
   readonly #modeController: LinkModeController;
+  readonly #onSend: () => void;
   #current: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
   #maxBytesPerSec = 0;
 
-  constructor(links: LinksOptions, peer: string, modeController: LinkModeController) {
+  constructor(
+    links: LinksOptions,
+    peer: string,
+    modeController: LinkModeController,
+    onSend: () => void,
+  ) {
     this.#linksOptions = links;
     this.#peer = peer;
     this.#modeController = modeController;
+    this.#onSend = onSend;
   }
 
   /** Returns the bulk link for a new session, with that session's keys. */
-  openOrReuseForSession(
-    { secret }: ControlChannel,
-    agreement: LinkAgreement,
-    onSend: () => void,
-  ): BulkLink {
+  openOrReuseForSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
     const { nodeId, rdma = null } = this.#linksOptions;
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
-    const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement, onSend);
+    const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
     if (keys !== null) wipeSecrets(keys);
     const { policy, fallbackReason } = negotiatedRdmaSettings(rdma, this.#peer, agreement);
     bulk.setRdma(policy, fallbackReason, policy !== 'off');
@@ -56,14 +59,11 @@ export class ReusableBulkLink {
     return current.bulk.setKeys(keys) ? current.bulk : null;
   }
 
-  #open(
-    keys: BulkKeys | null,
-    { peerIncarnation, version }: LinkAgreement,
-    onSend: () => void,
-  ): BulkLink {
+  #open(keys: BulkKeys | null, { peerIncarnation, version }: LinkAgreement): BulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
+    const onSend = this.#onSend;
     const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys, onSend });
     bulk.setMaxBandwidth(this.#maxBytesPerSec);
     this.#modeController.prepare(bulk, version);

@@ -154,14 +154,13 @@ export class LinkStreams {
    */
   tuneStreamCount(context: LinkContext): readonly dwcp.ILinkLaneWish[] {
     const nowUs = context.nowUs();
-    const known = [...this.#lanes].map(([lane, { stream }]) => ({ lane, stream }));
-    const counters = this.#options.bulk.lanes();
+    const { sample, lostLanes } = this.#meter.sample(
+      nowUs,
+      this.#lanes,
+      this.#options.bulk.lanes(),
+    );
     // A lost stream normally raises an event. This catches a loss that was not signalled.
-    for (const { ref, stream } of this.#lanes.values()) {
-      if (stream !== null && !counters.lanes.some((lane) => lane.stream === stream))
-        ref.tell({ type: 'check' });
-    }
-    const sample = this.#meter.sample(nowUs, known, counters);
+    for (const lane of lostLanes) this.#lanes.get(lane)?.ref.tell({ type: 'check' });
     if (this.#streamCountTuner === null || sample === null) return [];
     // On the accepting side, ask for no streams before the first has arrived. The peer opens the
     // initial streams by itself, so a request now would add one too many.

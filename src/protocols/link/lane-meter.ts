@@ -8,8 +8,7 @@ import type { LaneThroughputSample, StreamTunerInput } from './stream-count-tune
 /**
  * A lane is a slot for one bulk stream. The stream may reconnect under a new id in the same lane.
  */
-export interface LaneAssignment {
-  readonly lane: number;
+interface LaneAssignment {
   /** The stream's id, or null until it has first joined the link. */
   readonly stream: number | null;
 }
@@ -40,20 +39,23 @@ export class LaneMeter {
   }
 
   /**
-   * Returns each stream's acknowledged bytes since the last call. Returns null while a stream is
-   * still connecting, because the interval would then mix two different stream counts.
+   * `sample` has each stream's acknowledged bytes since the last call. It is null while a stream is
+   * still connecting, because the interval would then mix two different stream counts. A lane is
+   * lost if its stream has joined, but has no counters any more.
    */
   sample(
     nowUs: number,
-    assignments: readonly LaneAssignment[],
+    assignments: ReadonlyMap<number, LaneAssignment>,
     counters: BulkLinkLanes,
-  ): Omit<StreamTunerInput, 'nowUs'> | null {
+  ): { sample: Omit<StreamTunerInput, 'nowUs'> | null; lostLanes: readonly number[] } {
     const ackedBytes = new Map(counters.lanes.map((lane) => [lane.stream, lane.ackedBytes]));
     const lanes: LaneThroughputSample[] = [];
+    const lostLanes: number[] = [];
     let isConnecting = false;
-    for (const { lane, stream } of assignments) {
+    for (const [lane, { stream }] of assignments) {
       const acked = stream === null ? undefined : ackedBytes.get(stream);
       if (acked === undefined) {
+        if (stream !== null) lostLanes.push(lane);
         isConnecting ||= this.#isStillConnecting(lane, nowUs);
         lanes.push({ lane, ackedBytes: 0 });
         continue;
@@ -71,7 +73,7 @@ export class LaneMeter {
     this.#lastAckedBytesByStream = ackedBytes;
     this.#lastIdlePulls = counters.idlePulls;
     this.#lastSampleAtUs = nowUs;
-    return isConnecting ? null : { elapsedUs, lanes, isSaturated };
+    return { sample: isConnecting ? null : { elapsedUs, lanes, isSaturated }, lostLanes };
   }
 
   forget(lane: number): void {
