@@ -2,6 +2,7 @@
 import '../../sim/tripwires.ts';
 import { parentPort } from 'node:worker_threads';
 import type { KvInput } from '../../sim/checkers/models.ts';
+import { SMALL_LIMITS } from '../../sim/scenarios/cluster.ts';
 import { raftScenario } from '../../sim/scenarios/raft.ts';
 import { calmPlan } from '../../sim/world/fault-plan.ts';
 import type { Scenario } from '../../sim/world/scenario.ts';
@@ -26,26 +27,13 @@ export interface SimRunFigures {
 const PER_CLIENT = 5;
 const THINK_US = 1_000_000 / PER_CLIENT - 3_000;
 const SECOND_US = 1_000_000;
-/**
- * The limits are small, as in most seeds of a campaign, so that windows fill and snapshots are
- * taken.
- */
-const LIMITS = {
-  messageBytes: 2_048,
-  inflightMessages: 8,
-  inflightBytes: 8_192,
-  waitingReads: 64,
-  snapshotChunkBytes: 256,
-  snapshotEveryEntries: 64,
-  keptTailEntries: 16,
-};
 
 function runOnce(options: SimRunOptions): SimRunFigures {
   const { proposalsPerSecond, simulatedSeconds, checkers } = options;
   const raft = raftScenario({
     checks: checkers,
     operator: null,
-    limits: LIMITS,
+    limits: SMALL_LIMITS,
     timing: { heartbeatUs: 50_000, electionUs: 150_000 },
   });
   const scenario: Scenario<KvInput> = {

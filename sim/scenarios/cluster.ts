@@ -42,18 +42,18 @@ const MODELS: readonly (readonly FaultKind[])[] = [
   ['disk-bit-rot', 'disk-misdirect'],
 ];
 
-const DEFAULT_OPTIONS: Partial<GroupOptions> = {
-  // Small limits, so that a one-minute run reaches full windows, compaction and chunked snapshots.
-  limits: {
-    messageBytes: 2_048,
-    inflightMessages: 8,
-    inflightBytes: 8_192,
-    waitingReads: 64,
-    snapshotChunkBytes: 256,
-    snapshotEveryEntries: 64,
-    keptTailEntries: 16,
-  },
+/** So that a one-minute run reaches full windows, compaction and chunked snapshots. */
+export const SMALL_LIMITS = {
+  messageBytes: 2_048,
+  inflightMessages: 8,
+  inflightBytes: 8_192,
+  waitingReads: 64,
+  snapshotChunkBytes: 256,
+  snapshotEveryEntries: 64,
+  keptTailEntries: 16,
 };
+
+const DEFAULT_OPTIONS: Partial<GroupOptions> = { limits: SMALL_LIMITS };
 
 /**
  * The random draws for one operation. `input` is chosen only at call time, from the state known to
