@@ -89,23 +89,20 @@ async function administer(cluster: SimulatedCluster): Promise<void> {
 }
 
 /**
- * Two kinds of VM of a dead host do not fail over: one that it was stopping, and one whose frozen
- * copy on a migration's source may be the last. An administrator powers the host off, and claims them.
+ * A VM of a dead host does not fail over while a migration's source has a frozen copy of it, which
+ * may be the last. An administrator powers the host off, and claims the VM.
  */
-async function claimLeftVms(cluster: SimulatedCluster, { fed }: Observed): Promise<void> {
+async function claimFrozenVms(cluster: SimulatedCluster): Promise<void> {
   for (; ; await sleep(1000)) {
     const nodes = cluster.nodes();
-    const left = nodes.flatMap((node) =>
+    const [next] = nodes.flatMap((node) =>
       node.owners().flatMap(({ vm, owner }) => {
         const isFrozen = node
           .guests()
           .some(({ name, state }) => name === vm && state === 'outcomeUnknown');
-        const isStopping = (fed.get(vm)?.state ?? 'running') !== 'running';
-        const isAway = !nodes.some(({ id }) => id === owner);
-        return isAway && (isFrozen || isStopping) ? { node, vm, owner, isFrozen } : [];
+        return isFrozen && !nodes.some(({ id }) => id === owner) ? { node, vm, owner } : [];
       }),
     );
-    const next = left.find(({ isFrozen }) => isFrozen) ?? left[0];
     if (!next) return;
     const { node, vm, owner } = next;
     if (node.groupMembers().find(({ host }) => host === owner)?.health !== 'dead') continue;
@@ -181,7 +178,7 @@ export const scenario: ClusterScenario<Observed> = {
     const users = ['ann', 'bob', 'cy'].map((user) => use(user, observed, cluster.signal));
     await Promise.all([...users, administer(cluster)]);
     observed.areFaultsOver = true;
-    await claimLeftVms(cluster, observed);
+    await claimFrozenVms(cluster);
   },
   invariant(nodes, { ran, fed, deleted, restarted }) {
     const all = nodes.flatMap((node) => {

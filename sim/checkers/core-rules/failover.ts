@@ -38,7 +38,6 @@ const BEFORE_CLAIM: Events = {
   'it is shutting down': ({ known }) => {
     known.isShuttingDown = () => true;
   },
-  'the VM was stopped': (fixture) => fixture.end('stopped'),
 };
 
 const AFTER_CLAIM: Events = {
@@ -94,6 +93,29 @@ export const FAILOVER_RULES: CoreRules = {
         return answer;
       });
       fixture.expect(!has(actions, 'boot'), `it boots although ${what}`);
+    }
+  },
+  'a-stopped-vm-stays-off': (fresh) => {
+    for (const isUnfinished of [true, false]) {
+      const fixture = fresh();
+      const { vm, known } = fixture;
+      const bootId = isUnfinished ? 'boot' : null;
+      const { actions } = fixture.perform(
+        new Takeover(vm, known),
+        interfereDuring('fenceOwner', () => {
+          fixture.accepts({ type: 'ended', ...fixture.run, ending: 'stopped', bootId });
+          const round = new FailoverQueue(known, () => 'normal').step({
+            type: 'due',
+            hosts: [OWNER],
+          });
+          fixture.expect(has(round, 'failOver') === isUnfinished, 'a stopped VM is misjudged');
+        }),
+      );
+      fixture.expect(!has(actions, 'boot'), 'it boots although the VM was stopped');
+      fixture.expect(
+        has(actions, 'propose') === isUnfinished,
+        'it must claim a stopped VM only if its owner was stopping its process',
+      );
     }
   },
   'a-takeover-needs-its-proof': (fresh) => {
@@ -178,8 +200,6 @@ export const FAILOVER_RULES: CoreRules = {
       rounds[0] === '' && rounds.includes(vm),
       'failed fencing is repeated at once, or never',
     );
-    fixture.end('stopped');
-    fixture.expect(tried(newQueue()) === 'a VM', 'a stopped VM fails over');
     fixture.group = { ...fixture.group, leader: THIRD };
     fixture.expect(tried(newQueue()) === '', 'a follower begins a failover');
     fixture.dead = [OWNER, THIRD];

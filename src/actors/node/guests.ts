@@ -173,7 +173,7 @@ export class GuestTable {
     this.forget(name);
     const { epoch } = managed;
     const { endReports, offRecords, storage } = this.#options;
-    if (type === 'released') endReports?.addRelease(name, epoch);
+    if (type === 'released') endReports?.addStopWithoutProcess(name, epoch, { kind: 'release' });
     else endReports?.add(name, epoch, 'stopped');
     const next = this.#unregisterLater(name, epoch, context, { type, done: () => done(outcome) });
     if (type === 'killed') return this.#recordStop(managed, next, context);
@@ -221,7 +221,7 @@ export class GuestTable {
     if (fault === null) return false;
     context.effect(() => {
       reportFault(this.#options, fault);
-      endReports?.add(reference.name, epoch, 'stopped');
+      endReports?.addStopWithoutProcess(reference.name, epoch);
       storage.remove(`guest/${reference.name}`, () => {});
     });
     return true;

@@ -175,7 +175,7 @@ class StartupVmRecovery {
     const migratedAway = isFrozen ? null : migratedAwayFault(this.#hypervisors, reference);
     this.#faults.push(migratedAway ?? processGoneError(reference));
     if (migratedAway !== null) {
-      this.#endReports?.add(name, epoch, 'stopped');
+      this.#endReports?.addStopWithoutProcess(name, epoch);
       return yield* this.#removeRecord(`guest/${name}`);
     }
     this.#endReports?.add(name, epoch, 'hostDown');

@@ -17,6 +17,7 @@ import {
 } from '../../protocols/vms/adoption.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import { isStopping } from '../../protocols/vms/restart/wanted.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
@@ -189,7 +190,9 @@ export class VmAdopter {
       if (entry === null || isBusy || this.isMigrating(vm)) return [];
       if (offRecords.get(vm)?.isEnded || offRecords.releasedProcessOf(vm) !== null) return [];
       if (this.#startVerdictOf(entry) === 'mayRun') return { vm, mayRun: true };
-      const isInterrupted = entry.by.type === 'registered' && entry.migration === null;
+      const wasTakenOverToStop = entry.by.type === 'claimed' && isStopping(vm, checks().knowledge);
+      const isInterrupted =
+        wasTakenOverToStop || (entry.by.type === 'registered' && entry.migration === null);
       return isInterrupted ? { vm, mayRun: false } : [];
     });
   }

@@ -358,7 +358,7 @@ export class VmSubsystem {
       }
       case 'recordStop':
         return endReports
-          ? endReports.add(vm, action.epoch, 'stopped', done)
+          ? endReports.addStopWithoutProcess(vm, action.epoch, {}, done)
           : answer(succeeded(DONE_INPUT));
       case 'propose':
         return ownership.propose([action.command], action.timeoutMs, (outcome) => {

@@ -23,7 +23,7 @@ export interface RunEnd {
   readonly host: string;
   readonly epoch: number;
   readonly ending: RunEnding;
-  /** The boot of `host` in which the run ended, if that is known. */
+  /** The boot of `host` in which the run ended. Null unless its agent had the process until then. */
   readonly bootId: string | null;
 }
 

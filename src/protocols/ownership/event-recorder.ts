@@ -25,6 +25,8 @@ const DOCUMENT_EVENT_KINDS: readonly EventKind[] = [
   'setting',
 ];
 
+const NOT_SEEN_RUNNING = 'it ended before it was seen running';
+
 export interface RecordedState {
   readonly events: EventTable;
   readonly histories: { get(vm: string): VmHistory | null };
@@ -78,16 +80,20 @@ export class EventRecorder {
   }
 
   /** Also for a VM without a definition, whose end the log does not keep otherwise. */
-  onEnded({ vm, host, epoch, ending, event: note }: Command<'ended'>): void {
+  onEnded({ vm, host, epoch, ending, bootId, event: note }: Command<'ended'>): void {
     if (note === undefined || ending === 'fenced') return;
     if (this.#state.histories.get(vm)?.lastEpoch !== epoch) return;
     const loggedEnd = this.#state.wantedVmStates.runEndByVm.get(vm);
     if (note.via === 'agent' && loggedEnd?.epoch === epoch && loggedEnd.ending === ending) return;
     const kind = note.kind === 'release' ? 'release' : 'stop';
     const stop = { ...note, kind, vm, host, epoch } as const;
-    if (ending !== 'hostDown') this.onRan(vm);
+    // An end without a process proves no run: the start may have been interrupted.
+    if (bootId !== null || kind === 'release') this.onRan(vm);
     else if (this.#openActByVm.get(vm)?.kind === 'start')
-      this.#close(vm, { result: 'failed', detail: note.reason ?? null });
+      this.#close(vm, {
+        result: 'failed',
+        detail: (ending === 'hostDown' && note.reason) || NOT_SEEN_RUNNING,
+      });
     const openAct = this.#openActByVm.get(vm);
     const earlier = openAct?.kind === 'stop' ? openAct : this.#lastEndOf(vm, epoch);
     // A stop is reported when it is asked for, and again, without its cause, when the process ends.
@@ -159,17 +165,20 @@ export class EventRecorder {
   #onUnregistered({ vm, host, epoch, event: note = {} }: Command<'unregister'>): void {
     const openAct = this.#openActByVm.get(vm);
     if (openAct?.kind === 'stop') return this.#close(vm, { atMs: note.atMs ?? 0 });
-    const detail = note.detail ?? 'it ended before it was seen running';
-    this.#close(vm, { result: 'failed', detail });
+    this.#close(vm, { result: 'failed', detail: note.detail ?? NOT_SEEN_RUNNING });
     if (note.kind === 'stop' && this.#lastEndOf(vm, epoch) === undefined)
       this.#add({ ...note, vm, host, epoch });
   }
 
   #onClaimed({ vm, host, epoch, operator, event: note }: Command<'claim'>, from: string): void {
+    const kind = isFailoverOperator(operator) ? 'failover' : 'claim';
+    const claim = { ...note, kind, vm, host, from, epoch: epoch + 1 } as const;
+    // The stop stays open, and the new owner finishes it.
+    if (this.#state.wantedVmStates.runEndByVm.has(vm) && this.#openActByVm.get(vm)?.kind === 'stop')
+      return this.#add({ ...claim, detail: 'it stays off, because it was being stopped' });
     const detail = 'another host took the VM over';
     this.#close(vm, { result: 'failed', atMs: note?.atMs ?? 0, detail });
-    const kind = isFailoverOperator(operator) ? 'failover' : 'claim';
-    this.#add({ ...note, kind, vm, host, from, epoch: epoch + 1 });
+    this.#add(claim);
   }
 
   #close(vm: string, outcome: EventNote): void {

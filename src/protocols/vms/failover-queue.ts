@@ -8,7 +8,7 @@ import type { Outcome } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { FENCING_FAILED_CODE } from './host-fencer.ts';
 import type { HostKnowledge } from './procedure.ts';
-import { isStopping } from './restart/wanted.ts';
+import { isStopping, isStopUnfinished } from './restart/wanted.ts';
 
 export type QueueInput =
   /**
@@ -108,6 +108,10 @@ export class FailoverQueue {
     return others;
   }
 
+  #needsNewOwner(vm: string): boolean {
+    return !isStopping(vm, this.#knowledge) || isStopUnfinished(vm, this.#knowledge);
+  }
+
   #needsFencing(vm: string): boolean {
     return this.#knowledge.expiredRenewalOf(vm) === null;
   }
@@ -125,7 +129,7 @@ export class FailoverQueue {
     const entries = hosts.length === 0 ? [] : this.#knowledge.log().list();
     const vmsToFence = hosts.flatMap((host) => entries.filter(({ owner }) => owner === host));
     const vms = [...new Set([...expiredVms, ...vmsToFence.map(({ vm }) => vm)])].filter(
-      (vm) => !isStopping(vm, this.#knowledge) && !this.#paceByStartingVm.has(vm),
+      (vm) => this.#needsNewOwner(vm) && !this.#paceByStartingVm.has(vm),
     );
     if (vms.length === 0) this.#lastObstacleByVm.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];

@@ -19,6 +19,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
+import { isStopUnfinished } from './restart/wanted.ts';
 
 type Phase = 'surveying' | 'admitting' | 'droppingCopies' | 'attesting' | 'takingOver';
 
@@ -31,7 +32,7 @@ const NEXT_CANDIDATE_PHASES = [
 ] as const;
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['surveying', 'ended'],
-  surveying: ['admitting', 'droppingCopies', 'ended'],
+  surveying: NEXT_CANDIDATE_PHASES,
   admitting: NEXT_CANDIDATE_PHASES,
   droppingCopies: ['ended'],
   attesting: ['takingOver', 'ended'],
@@ -107,6 +108,8 @@ export class Failover extends Procedure<Phase, void> {
     if (!needs.ok) return this.fail(needs.error);
     const refusal = secondCopyRefusal(vm, null, cluster);
     if (refusal !== null) return this.fail(refusal);
+    // A VM that stays off needs no free memory.
+    if (isStopUnfinished(vm, knowledge)) return this.#handOverTo(knowledge.self);
     // The destination of an unfinished migration may still have a process under the VM's name. If it
     // does, it refuses to take over.
     const to = knowledge.log().get(vm)?.migration?.to;
@@ -127,10 +130,15 @@ export class Failover extends Procedure<Phase, void> {
 
   #tryCandidate(candidate: Outcome<CandidateHost>, cluster: Cluster): VmEffects<void> {
     if (!candidate.ok) return this.#discardHeldCopies(cluster) ?? this.fail(candidate.error);
-    const { vm, knowledge } = this;
     const { host, wasAskedToAdmit } = candidate.value;
+    if (wasAskedToAdmit) return this.#handOverTo(host);
     this.#targetHost = host;
-    if (!wasAskedToAdmit) return this.enter('admitting', { type: 'admit', host });
+    return this.enter('admitting', { type: 'admit', host });
+  }
+
+  #handOverTo(host: string): VmEffects<void> {
+    const { vm, knowledge } = this;
+    this.#targetHost = host;
     if (trustsPeers(knowledge)) return this.#requestTakeover();
     const hosts = knowledge.group().voters.filter((voter) => voter !== this.#targetHost);
     const request = { type: 'vouch', vm, heir: this.#targetHost } as const;

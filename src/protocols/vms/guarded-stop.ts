@@ -54,14 +54,14 @@ export class GuardedStop extends Procedure<Phase, void> {
    */
   #intent(): OwnershipCommand {
     const { vm, knowledge } = this;
-    const { self: host } = knowledge;
+    const { self: host, bootId } = knowledge;
     const request = this.#request;
     const entry = knowledge.log().get(vm);
     const runsHere =
       entry?.owner === host && entry.epoch === request.epoch && knowledge.hasProcess(vm);
     const isKill = request.type === 'stop' && request.force && !knowledge.isMigrating(vm);
     return runsHere && isKill && knowledge.isDefined(vm) && !isStopping(vm, knowledge)
-      ? { type: 'ended', vm, host, epoch: entry.epoch, ending: 'stopped', bootId: null }
+      ? { type: 'ended', vm, host, epoch: entry.epoch, ending: 'stopped', bootId }
       : { type: 'barrier', host };
   }
 }

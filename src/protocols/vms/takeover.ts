@@ -18,7 +18,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
-import { isStopping } from './restart/wanted.ts';
+import { isStopping, isStopUnfinished } from './restart/wanted.ts';
 
 type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'preparing' | 'claiming' | 'booting';
 
@@ -28,7 +28,7 @@ type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'preparing' | 'clai
  */
 const TAKEOVER_TRANSITIONS: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
-  catchingUp: ['checking', 'ended'],
+  catchingUp: ['checking', 'fencing', 'claiming', 'ended'],
   checking: ['fencing', 'claiming', 'ended'],
   fencing: ['fencing', 'preparing', 'claiming', 'ended'],
   preparing: ['claiming', 'ended'],
@@ -71,14 +71,13 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
+        if (this.#onlyFinishesStop()) return this.#proveOwnerOff();
         const spec = this.#bootSpecOrRefusal();
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('checking', { type: 'check', spec: spec.value });
       }
-      case 'checking': {
-        const proof = expiredLeaseProof(this.vm, this.knowledge);
-        return proof ? this.#claim(proof) : this.enter('fencing', { type: 'fenceOwner' });
-      }
+      case 'checking':
+        return this.#proveOwnerOff();
       case 'fencing':
         assert(input.type === 'fenced', 'fencing is answered with a proof');
         return this.#claim(input.proof);
@@ -88,7 +87,8 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
           return this.fail(ownerReturnedError(this.vm, this.#fenceProof.owner));
         return this.#claim(this.#fenceProof);
       case 'claiming':
-        return this.#boot();
+        // This host then gives the VM up, as it does with any stopped VM that has no process.
+        return this.#onlyFinishesStop() ? this.succeed() : this.#boot();
       case 'booting': {
         const proof = this.#fenceProof?.expiredRenewal ? 'whose lease expired' : 'which was fenced';
         return [
@@ -102,9 +102,23 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     }
   }
 
+  #onlyFinishesStop(): boolean {
+    return isStopUnfinished(this.vm, this.knowledge) && !this.#mayHaveLocalProcess();
+  }
+
+  #mayHaveLocalProcess(): boolean {
+    return this.knowledge.hasProcess(this.vm) || this.knowledge.isMigrating(this.vm);
+  }
+
+  #proveOwnerOff(): VmEffects<void> {
+    const proof = expiredLeaseProof(this.vm, this.knowledge);
+    return proof ? this.#claim(proof) : this.enter('fencing', { type: 'fenceOwner' });
+  }
+
   #claim(proof: FenceProof): VmEffects<void> {
     this.#fenceProof = proof;
-    const { vm, knowledge } = this;
+    const { knowledge } = this;
+    if (this.#onlyFinishesStop()) return this.#proposeClaim(proof);
     // Check again that the VM can boot here, since powering off its owner may have taken a minute.
     // If it cannot, ownership stays unchanged until the next failover attempt.
     const spec = this.#bootSpecOrRefusal();
@@ -116,7 +130,11 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     // until the claim, so there the boot prepares.
     if (this.phase === 'fencing' && knowledge.needsPreparation?.())
       return this.enter('preparing', { type: 'prepare', spec: spec.value });
-    const { epoch, expiredRenewal } = proof;
+    return this.#proposeClaim(proof);
+  }
+
+  #proposeClaim({ epoch, expiredRenewal }: FenceProof): VmEffects<void> {
+    const { vm, knowledge } = this;
     const reason = expiredRenewal ? { operator: 'lease', expiredRenewal } : { operator: 'fencing' };
     const command = { type: 'claim', vm, epoch, host: knowledge.self, ...reason } as const;
     // Propose the change of owner without a timeout. If we gave up and it took effect later, this
@@ -148,10 +166,9 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
   #bootSpecOrRefusal(): Outcome<StoredSpec> {
-    const { self, hasProcess, bootSpec, isMigrating } = this.knowledge;
+    const { self, bootSpec } = this.knowledge;
     if (isStopping(this.vm, this.knowledge)) return failed(restartNoLongerWantedError(this.vm));
-    const mayHaveLocalProcess = hasProcess(this.vm) || isMigrating(this.vm);
-    return mayHaveLocalProcess
+    return this.#mayHaveLocalProcess()
       ? failed(leftoverProcessError(this.vm, self))
       : bootSpec(this.vm, self);
   }

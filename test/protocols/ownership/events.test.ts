@@ -49,8 +49,9 @@ class RetriedLog extends LoggedVm {
     return { vm, epoch, migrationId, host: 'b' };
   }
 
-  end(ending: RunEnding, event: EventNote, run = this.run): this {
-    this.apply({ type: 'ended', ...run, ending, bootId: null, event });
+  end(ending: RunEnding, event: EventNote, run = this.run, hadProcess = true): this {
+    const bootId = hadProcess && ending !== 'hostDown' ? 'now' : null;
+    this.apply({ type: 'ended', ...run, ending, bootId, event });
     return this;
   }
 }
@@ -61,6 +62,18 @@ test('a start is recorded once the VM is known to run, or as failed', () => {
   log.must({ type: 'unregister', ...log.run, event: { detail: 'no such disk' } });
   log.register().report();
   assert.deepEqual(log.lines, ['start on a failed | ada | no such disk', 'started on a | ada']);
+});
+
+test('a stop proves that a start succeeded only if it found a process', () => {
+  const linesAfterStop = (hadProcess: boolean) => {
+    const log = new RetriedLog().register();
+    return log.end('stopped', ADA, log.run, hadProcess).stop().lines;
+  };
+  assert.deepEqual(linesAfterStop(true), ['started on a | ada', 'stopped on a | ada']);
+  assert.deepEqual(linesAfterStop(false), [
+    'start on a failed | ada | it ended before it was seen running',
+    'stopped on a | ada',
+  ]);
 });
 
 test('a stop is recorded when the VM has ended, not when its power button is pressed', () => {

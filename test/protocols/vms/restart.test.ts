@@ -188,7 +188,7 @@ test('a VM on a dead host can be stopped without that host, and then does not fa
   assert.equal(steps(takeover, BEGIN, DONE, DONE, { type: 'fenced', proof }).at(-1), 'claim');
   const stop = new Stop('x', {}, known);
   assert.deepEqual(steps(stop, BEGIN, surveyed({ a: [] })), ['survey', 'stop a']);
-  report(scene, 2, 'stopped');
+  log.apply({ type: 'ended', vm: 'x', host: 'a', epoch: 2, ending: 'stopped', bootId: null });
   assert.deepEqual([shown(stop.step(DONE)), due()], ['ok', []]);
   log.apply({ type: 'claim', vm: 'x', host: 'a', epoch: 2, operator: 'fencing' });
   assert.equal(shown(takeover.step(DONE)), 'ERR_DWCP_GUEST_STATE');

@@ -21,6 +21,7 @@ const BUGS: Record<string, readonly Bug[]> = {
   'failover protocols/vms/takeover': [
     ['a-takeover-keeps-its-order', 'timeoutMs: null', 'timeoutMs: 1'],
     ['a-takeover-looks-again', 'hasOwnerRestarted(this.#fenceProof, knowledge)'],
+    ['a-stopped-vm-stays-off', 'isStopping(this.vm, this.knowledge)'],
     ['a-takeover-needs-its-proof', 'trustsPeers(this.knowledge)', 'true'],
   ],
   'failover protocols/vms/failover': [['a-failover-picks-a-fit-host', 'refusal !== null']],

@@ -11,7 +11,7 @@ import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import { guestSpecOf } from '../../../sim/operations/site/catalog.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
-import { isStopping } from '../../../src/protocols/vms/restart/wanted.ts';
+import { isStopping, isStopUnfinished } from '../../../src/protocols/vms/restart/wanted.ts';
 import { type Completion, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { isGate } from '../../util/gate.ts';
 import { refusal } from '../agent-group.ts';
@@ -99,7 +99,11 @@ describe('a defined VM that was released', () => {
     assertNoHostStarts(site);
     assert.equal(site.giveUp('a', true), 'ERR_DWCP_GUEST_STATE');
     assert.equal(refusal(site.claim('b')), 'ERR_DWCP_NOT_OWNER');
-    assert.ok(isStopping(VM, site.node('b').vms.knowledge), 'it does not fail over');
+    const { knowledge } = site.node('b').vms;
+    assert.ok(
+      isStopping(VM, knowledge) && !isStopUnfinished(VM, knowledge),
+      'it does not fail over',
+    );
   });
 
   it('is named as released by a stop and by a second release, which leave it running', () => {

@@ -68,14 +68,15 @@ export class VmEndReports {
     );
   }
 
-  /** The VM runs on, but the cluster must not restart it. */
-  addRelease(vm: string, epoch: number): void {
-    const event = { ...this.noteOf(vm, 'stopped'), kind: 'release' } as const;
-    this.#store(
-      vm,
-      { host: this.#host, epoch, ending: 'stopped', bootId: this.bootId, event },
-      () => {},
-    );
+  /** The VM is off already, or runs on outside dwcp. Either way, the cluster must not restart it. */
+  addStopWithoutProcess(
+    vm: string,
+    epoch: number,
+    note: EventNote = {},
+    done: Completion<void> = () => {},
+  ): void {
+    const event = { ...this.noteOf(vm, 'stopped'), ...note };
+    this.#store(vm, { host: this.#host, epoch, ending: 'stopped', bootId: null, event }, done);
   }
 
   /** Leaves it to autostart alone to start the VMs that have ended. */

@@ -39,6 +39,16 @@ export function isStopping(vm: string, { log }: HostKnowledge): boolean {
 }
 
 /**
+ * Whether the VM's owner was in the middle of stopping its process. If that host is dead, a failover
+ * takes the VM over only to finish the stop. A VM that was released, or that migrates while it is
+ * off, also counts as stopped, but its owner has no process of it.
+ */
+export function isStopUnfinished(vm: string, knowledge: HostKnowledge): boolean {
+  const end = knowledge.log().wantedVmStates.runEndByVm.get(vm);
+  return isStopping(vm, knowledge) && end?.bootId !== null;
+}
+
+/**
  * Whether the log leaves open that the VM has a process on its owner. That the owner lists none
  * proves nothing, because its data directory may have been emptied.
  */
