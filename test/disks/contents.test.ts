@@ -4,6 +4,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { storage } from '../../src/hypervisors/storage/storage.ts';
 import {
   compareContent,
   readFileFingerprint,
@@ -33,14 +34,14 @@ test("a file's hash is cached, and recomputed after a write that preserves its s
   const [one, other] = [sparse('one', 8), sparse('other', 8)];
   const later = Date.now() + 5_000;
   t.mock.method(Date, 'now', () => later);
-  const hashes = t.mock.method(crypto.subtle, 'digest');
+  const reads = t.mock.method(storage, 'read');
   const content = (await readFileFingerprint(one, false)) ?? assert.fail();
   assert.equal(await compareContent(other, content, soon()), 'equal');
-  const count = hashes.mock.callCount();
+  const count = reads.mock.callCount();
   assert.ok(count > 0);
   assert.deepEqual(await readFileFingerprint(one, false), content);
   assert.equal(await compareContent(other, content, soon()), 'equal');
-  assert.equal(hashes.mock.callCount(), count);
+  assert.equal(reads.mock.callCount(), count);
   const { ctimeMs, atime, mtime } = fs.statSync(other);
   const fd = fs.openSync(other, 'r+');
   while (fs.statSync(other).ctimeMs === ctimeMs) fs.writeSync(fd, 'x', 100_000);

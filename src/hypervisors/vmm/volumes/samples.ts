@@ -2,10 +2,10 @@
 
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
+import { hashBytes } from '../../../native.ts';
 import type { BlockSamples, SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
 import { SAMPLED_BLOCK_BYTES } from '../../../protocols/volumes/last-writes.ts';
 import { storage, withFile } from '../../storage/storage.ts';
-import { sha256 } from '../sha256.ts';
 
 const MIB = 2 ** 20;
 /** Hosts compare their samples, so every release must take the same ones. */
@@ -28,7 +28,7 @@ export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSa
       for (const [at, offset] of unreadOffsets) {
         const bytesRead = (await storage.read(volume, offset, buffer.length)).copy(buffer);
         isBlank &&= buffer.fill(0, bytesRead).equals(zeros);
-        digests[at] = (await sha256(buffer)).toString('base64', 0, 15);
+        digests[at] = (await hashBytes(buffer)).toString('base64', 0, 15);
       }
     };
     await Promise.all(Array.from({ length: CONCURRENT_READERS }, readRemainingSamples));

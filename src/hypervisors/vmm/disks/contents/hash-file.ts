@@ -5,8 +5,8 @@
 
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
+import { hashBytes } from '../../../../native.ts';
 import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
-import { sha256 } from '../../sha256.ts';
 
 const CHUNK_BYTES = 2 ** 20;
 /** The event loop hashes the digests of this many skipped chunks in about a millisecond. */
@@ -18,13 +18,13 @@ const SKIP_RETRY_BYTES = 16 * CHUNK_BYTES;
 export function hashFile(file: string): Promise<string> {
   return withFile(file, constants.O_RDONLY, async (handle) => {
     const [chunk, zeros] = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)];
-    const [fileHash, zeroChunkHash] = [createHash('sha256'), await sha256(zeros)];
+    const [fileHash, zeroChunkHash] = [createHash('sha256'), await hashBytes(zeros)];
     let nextSkipOffset = 0;
     for (let offset = 0; ; ) {
       const bytes = await readChunk(handle, chunk, offset);
       offset += bytes.length;
       const isZeros = bytes.equals(zeros);
-      fileHash.update(isZeros ? zeroChunkHash : await sha256(bytes));
+      fileHash.update(isZeros ? zeroChunkHash : await hashBytes(bytes));
       if (bytes.length < CHUNK_BYTES) return fileHash.digest('hex');
       if (!isZeros || offset < nextSkipOffset) continue;
       const holeChunks = Math.floor(
