@@ -45,16 +45,24 @@ function replace(from: string, to: string): void {
   }
 }
 
+/** A reader sees the old text or the new one, never a part. */
+export function replaceFile(
+  path: string,
+  text: string,
+  { mode = 0o666, isDurable = false, temporaryPath = `${path}.new` } = {},
+): void {
+  writeFileSync(temporaryPath, text, { mode });
+  if (isDurable) syncPath(temporaryPath);
+  replace(temporaryPath, path);
+  if (isDurable) syncPath(dirname(path));
+}
+
 /** Only the owner may read them, because some hold the passwords of consoles. */
 export const REAL_RECORD_FILES: RecordFiles = {
   read: (path) => readFileSync(path, 'utf8'),
   list: (directory) => readdirSync(directory),
-  write: (path, text, durability) => {
-    writeFileSync(`${path}.new`, text, { mode: 0o600 });
-    if (durability === 'durable') syncPath(`${path}.new`);
-    replace(`${path}.new`, path);
-    if (durability === 'durable') syncPath(dirname(path));
-  },
+  write: (path, text, durability) =>
+    replaceFile(path, text, { mode: 0o600, isDurable: durability === 'durable' }),
   makeDirectory: (path, durability) => {
     const firstCreatedDirectory = mkdirSync(path, { recursive: true, mode: 0o700 });
     if (firstCreatedDirectory === undefined || durability !== 'durable') return;

@@ -12,6 +12,7 @@ import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
+import { replaceFile } from '../../host/records.ts';
 import { readTextIfPresent } from '../../process/find.ts';
 import { parkedPathsFileOf, SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
 import {
@@ -95,8 +96,7 @@ export class RealHook implements DomainHook, HookState {
     const file = join(this.#pipeDirectory, RESERVATIONS_FILE_NAME);
     // On a full disk the old list stays, and the next call tries again.
     attempt(() => {
-      fs.writeFileSync(`${file}.new`, text, { flush: true });
-      fs.renameSync(`${file}.new`, file);
+      replaceFile(file, text, { isDurable: true });
       this.#reservedText = text;
     });
   }
@@ -149,13 +149,9 @@ export class RealHook implements DomainHook, HookState {
   #write(program: string): void {
     const directory = dirname(this.#hookFile);
     // libvirt would run a half-written file in the hook's own directory.
-    const temporaryFile = join(directory, '..', '.dwcp');
+    const temporaryPath = join(directory, '..', '.dwcp');
     fs.mkdirSync(directory, { recursive: true });
-    fs.writeFileSync(temporaryFile, program, { mode: 0o755, flush: true });
-    fs.renameSync(temporaryFile, this.#hookFile);
-    const descriptor = fs.openSync(directory, 'r');
-    fs.fsyncSync(descriptor);
-    fs.closeSync(descriptor);
+    replaceFile(this.#hookFile, program, { mode: 0o755, isDurable: true, temporaryPath });
   }
 
   /**
@@ -234,6 +230,5 @@ function writePaths(file: string, paths: readonly string[]): void {
   const text = paths.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
   if (readTextIfPresent(file) === text) return;
   fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-  fs.writeFileSync(`${file}.new`, text);
-  fs.renameSync(`${file}.new`, file);
+  replaceFile(file, text);
 }
