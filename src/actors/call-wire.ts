@@ -4,6 +4,7 @@ import type { z } from 'zod';
 import type { dwcp } from '#wire';
 import * as jsonCalls from '../protocols/compat/json-calls.ts';
 import { protocolViolation } from '../protocols/migration/errors.ts';
+import { MissingStateError } from '../protocols/vms/lost-state.ts';
 import {
   DwcpError,
   type ErrorCode,
@@ -68,8 +69,10 @@ export function answerToWire(
   return { answer: { [type]: outcome.value } };
 }
 
-export function errorToWire({ code, message, hint }: DwcpError): dwcp.IVmCall {
-  return { errorCode: code, errorMessage: message, errorHint: hint };
+export function errorToWire(error: DwcpError): dwcp.IVmCall {
+  const { code: errorCode, message: errorMessage, hint: errorHint } = error;
+  const flag = error instanceof MissingStateError && { isStateMissing: true };
+  return { errorCode, errorMessage, errorHint, ...flag };
 }
 
 export function answerFromWire(
@@ -77,8 +80,9 @@ export function answerFromWire(
   { peer, request: { type } }: { readonly peer: string; readonly request: CallRequest },
   wire: dwcp.VmCall,
 ): Outcome<unknown> {
+  const errorClass = wire.isStateMissing ? MissingStateError : DwcpError;
   if (wire.errorCode !== '')
-    return failed(errorFromWire(wire.errorCode, wire.errorMessage, wire.errorHint));
+    return failed(errorFromWire(wire.errorCode, wire.errorMessage, wire.errorHint, errorClass));
   const { answer, answerJson } = wire;
   const value = answer ? Reflect.get(answer, type) : jsonCalls.readAnswer(type, answerJson);
   const checked = answerSchemas[type]?.safeParse(value);
@@ -86,9 +90,14 @@ export function answerFromWire(
   return failed(protocolViolation(`the answer of ${peer} to the request ${type} is malformed`));
 }
 
-export function errorFromWire(errorCode: string, errorMessage: string, hint: string): DwcpError {
+export function errorFromWire(
+  errorCode: string,
+  errorMessage: string,
+  hint: string,
+  errorClass: typeof DwcpError = DwcpError,
+): DwcpError {
   const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
     ? (errorCode as ErrorCode)
     : 'ERR_DWCP_PROTOCOL';
-  return new DwcpError(code, errorMessage, hint === '' ? {} : { hint });
+  return new errorClass(code, errorMessage, hint === '' ? {} : { hint });
 }

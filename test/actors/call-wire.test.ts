@@ -10,6 +10,7 @@ import {
 } from '../../src/actors/call-wire.ts';
 import { FORWARDED_MESSAGE_BYTES_MAX, VM_CALLS } from '../../src/actors/vms/requests.ts';
 import { VOLUME_CALLS } from '../../src/actors/volumes/requests.ts';
+import { missingStateError } from '../../src/protocols/vms/lost-state.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { asReceived, tryDecode } from '../../src/util/protobuf.ts';
 import { fc } from '../util/fast-check.ts';
@@ -74,10 +75,9 @@ for (const version of [OLD, NEW]) {
       fc.assert(property, { numRuns: 30 });
     }
     const refusal = failed(new DwcpError('ERR_DWCP_NO_ROOM', 'no memory', { hint: 'Free some.' }));
-    assert.deepEqual(
-      readAnswer('start', answerToWire({ type: 'start' }, refusal, version)),
-      refusal,
-    );
+    // The comparison includes the error's class.
+    for (const each of [refusal, failed(missingStateError('web', 'no NVRAM'))])
+      assert.deepEqual(readAnswer('start', answerToWire({ type: 'start' }, each, version)), each);
   });
 
   test(`a request beyond a bound is refused in protocol version ${version}`, () => {

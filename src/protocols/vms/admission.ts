@@ -3,7 +3,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import { chooseHost, type HostPreference } from './choice.ts';
-import { type BootConsent, isMissingState, withConsent } from './lost-state.ts';
+import { type BootConsent, MissingStateError, withConsent } from './lost-state.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -51,7 +51,9 @@ export class HostSearch {
       this.#knowledge,
     );
     if (best.ok) return succeeded({ host: best.value, wasAskedToAdmit: false });
-    const mayStateBeMissing = [...this.#refusalByHost.values()].some(isMissingState);
+    const mayStateBeMissing = [...this.#refusalByHost.values()].some(
+      (error) => error instanceof MissingStateError,
+    );
     const host = [...this.#hostsUnsureOfAdmission].find(
       (each) => !(mayStateBeMissing && this.#hostsWithUncheckedState.has(each)),
     );

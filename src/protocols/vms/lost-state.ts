@@ -4,7 +4,8 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 
-const CONSENT_FLAG = '--state-is-lost';
+/** Its code is the one that 0.3.0 gives, which many other refusals share. */
+export class MissingStateError extends DwcpError {}
 
 /** What an operator allows for one start, and for how long. */
 export interface BootConsent extends Guarded {
@@ -25,10 +26,5 @@ export function missingStateError(vm: string, what: string, otherRemedy?: string
     otherRemedy ?? [],
     `To boot without it: ${start}`,
   ];
-  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: remedies.flat().join(' ') });
-}
-
-/** Also for an error that came from another host, which has only its code and its texts. */
-export function isMissingState({ code, hint }: DwcpError): boolean {
-  return code === 'ERR_DWCP_LOCAL_DISK' && hint?.includes(CONSENT_FLAG) === true;
+  return new MissingStateError('ERR_DWCP_LOCAL_DISK', what, { hint: remedies.flat().join(' ') });
 }
