@@ -46,25 +46,11 @@ function logCoversSnapshot(state: ReplicaState, snapshot: Snapshot): boolean {
 function replySnapshotInstalled(
   state: ReplicaState,
   to: ReplicaId,
-  { index, digest, sizeBytes }: Snapshot,
+  snapshot: Snapshot,
   round: number,
 ): void {
-  const { term } = state;
-  state.send(
-    {
-      type: 'snapshotReply',
-      from: state.id,
-      to,
-      term,
-      round,
-      index,
-      digest,
-      receivedBytes: sizeBytes,
-      installed: true,
-    },
-    'all',
-  );
-  advanceFollowerCommit(state, index);
+  sendSnapshotReply(state, to, snapshot, round, snapshot.sizeBytes, { installed: true });
+  advanceFollowerCommit(state, snapshot.index);
   const { partialSnapshot } = state;
   const isPartialObsolete =
     partialSnapshot !== null && partialSnapshot.snapshot.index <= state.commit;
@@ -77,20 +63,11 @@ function sendSnapshotReply(
   { index, digest }: Snapshot,
   round: number,
   receivedBytes: number,
+  { installed } = { installed: false },
 ): void {
-  const { term } = state;
+  const { term, id: from } = state;
   state.send(
-    {
-      type: 'snapshotReply',
-      from: state.id,
-      to,
-      term,
-      round,
-      index,
-      digest,
-      receivedBytes,
-      installed: false,
-    },
+    { type: 'snapshotReply', from, to, term, round, index, digest, receivedBytes, installed },
     'all',
   );
 }
