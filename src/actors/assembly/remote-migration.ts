@@ -20,6 +20,7 @@ import { errorFromWire } from '../call-wire.ts';
 import { tellOrFail } from '../calls.ts';
 import { pickKnownMigrateOptions } from '../options/accept.ts';
 import type { MigrationMethod } from '../vms/migration-calls.ts';
+import { bounded } from '../vms/requests.ts';
 import type { NodeActors } from './node-actors.ts';
 
 const POLL_INTERVAL_MS = 200;
@@ -92,6 +93,11 @@ export class RemoteMigration {
     return this.#ask(method, encode(dwcp.AdminCancelRequest, { migrationId: this.#migrationId }));
   }
 
+  limit(bytesPerSec: number): Steps<Uint8Array> {
+    const request = { migrationId: this.#migrationId, bytesPerSec };
+    return this.#ask('limitMigration', encode(dwcp.AdminLimitMigrationRequest, request));
+  }
+
   *follow(key: Uint8Array, follower: MigrationFollower): Steps<MigrationReceipt> {
     const { vms } = this.#node;
     const { clock } = vms;
@@ -138,5 +144,5 @@ export class RemoteMigration {
 
 function requestOf(vm: string, options: MigrateOptions): Uint8Array {
   const request = migrateRequestToWire(vm, pickKnownMigrateOptions(options));
-  return encode(dwcp.AdminMigrateRequest, request);
+  return bounded(encode(dwcp.AdminMigrateRequest, request));
 }

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import type { EventKind } from '../../ports/events.ts';
 import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import type { AnswerTo } from '../call-wire.ts';
 import { causeSchema } from '../events/schemas.ts';
@@ -29,6 +30,13 @@ export const EVENT_KIND_BY_REQUEST: Partial<Record<VmRequest['type'], EventKind>
 
 /** It must fit into one frame, also in the base64 of 0.3.0. */
 export const FORWARDED_MESSAGE_BYTES_MAX = 675_000;
+
+export function bounded(message: Uint8Array): Uint8Array {
+  if (message.length <= FORWARDED_MESSAGE_BYTES_MAX) return message;
+  throw new DwcpError('ERR_DWCP_LIMIT', 'the message is too large to pass between agents', {
+    hint: 'Run the command on the host that has the VM.',
+  });
+}
 
 const forwardedMessageSchema = z.custom<Uint8Array>(
   (bytes) => bytes instanceof Uint8Array && bytes.length <= FORWARDED_MESSAGE_BYTES_MAX,

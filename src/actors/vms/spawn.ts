@@ -110,8 +110,11 @@ export class VmSubsystem {
   readonly shutdown: ActorRef<ShutdownMessage>;
   readonly migrationCalls: MigrationCalls;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
-  serveForwardedAdminRequest = (_: ForwardedRequest, done: Completion<Uint8Array>): void =>
-    done(failed(embeddedHostError(this.#dependencies.self)));
+  serveForwardedAdminRequest = (
+    _: ForwardedRequest,
+    _peer: string,
+    done: Completion<Uint8Array>,
+  ): void => done(failed(embeddedHostError(this.#dependencies.self)));
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #discovery: DomainDiscovery;
@@ -160,7 +163,7 @@ export class VmSubsystem {
     );
     this.#peerCalls = new PeerCalls(host, VM_CALLS, {
       ...dependencies,
-      serve: (request, done) => this.#servePeer(request, done),
+      serve: (request, done, peer) => this.#servePeer(request, peer, done),
     });
     router.register(VM_CALLS.path, this.#peerCalls.actor, 'lose');
     const { knowledge, domains } = this;
@@ -297,10 +300,11 @@ export class VmSubsystem {
       ownership.propose([command], LOCAL_LOG_APPLY_TIMEOUT_MS, () => {});
   }
 
-  #servePeer(request: VmCallRequest, done: Completion<unknown>): void {
+  #servePeer(request: VmCallRequest, peer: string, done: Completion<unknown>): void {
     if (request.type === 'admin') {
-      if (request.operator !== undefined) return this.serveForwardedAdminRequest(request, done);
-      return runStepsWithoutClock(this.migrationCalls.answer(request), done);
+      if (request.operator !== undefined)
+        return this.serveForwardedAdminRequest(request, peer, done);
+      return runStepsWithoutClock(this.migrationCalls.answer(request, peer), done);
     }
     const refusal = untrustedPeerRefusal(request, this.knowledge);
     if (refusal !== null) return done(failed(refusal));

@@ -5,7 +5,6 @@
 
 import { Subject } from 'rxjs';
 import type { admin } from '#wire';
-import type { Encodable } from '../../actors/admin-wire/messages.ts';
 import {
   migrateOptionsFromWire,
   migrationFromWire,
@@ -22,8 +21,7 @@ import { newMigrationIds } from '../../actors/ids.ts';
 import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
 import { checkRules } from '../../actors/placement/spawn.ts';
 import { isUnfinished } from '../../actors/view/view.ts';
-import type { MigrationMethod } from '../../actors/vms/migration-calls.ts';
-import { FORWARDED_MESSAGE_BYTES_MAX, type ForwardedRequest } from '../../actors/vms/requests.ts';
+import { bounded, type ForwardedRequest } from '../../actors/vms/requests.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GuestStatus, MigrationProgress, MigrationStatus } from '../../api.ts';
 import { hostOfStoppedVm } from '../../protocols/vms/stopped/host.ts';
@@ -58,8 +56,8 @@ export class MigrationForwarder {
     this.#node = node;
     const actors = actorsByNode.get(node);
     if (actors === undefined) return;
-    actors.vms.serveForwardedAdminRequest = (request, done) =>
-      completeFromPromise(() => this.#serveForwardedRequest(request), done);
+    actors.vms.serveForwardedAdminRequest = (request, peer, done) =>
+      completeFromPromise(() => this.#serveForwardedRequest(request, peer), done);
   }
 
   migrate(
@@ -77,42 +75,43 @@ export class MigrationForwarder {
     }
     const { migrationId } = newMigrationIds(actorsOf(node).random);
     node.placement.attribute(migrationId, operator, via);
-    return this.#follow(source, migrationId, operator, async (remote) => {
-      await this.#checkForSource(source, request, operator);
-      return this.#run(remote.begin(request.guest, options));
-    });
+    const remote = new RemoteMigration(actorsOf(node), source, migrationId, operator);
+    const checked = this.#checkForSource(source, request, operator);
+    return this.#follow(
+      remote,
+      checked.then(() => this.#run(remote.begin(request.guest, options))),
+    );
   }
 
   async cutover(migrationId: string, operator: string): Promise<FollowedMigration> {
-    const source = await this.#sourceOfMigration(migrationId);
-    if (source === null) return followCutover(this.#node, migrationId);
-    await this.#run(openLinkTo(actorsOf(this.#node), source));
-    return this.#follow(source, migrationId, operator, (remote) =>
-      this.#run(remote.steer('cutover')),
-    );
+    const remote = await this.#findRemoteMigration(migrationId, operator);
+    if (remote === null) return followCutover(this.#node, migrationId);
+    return this.#follow(remote, this.#run(remote.steer('cutover')));
   }
 
   async check(request: admin.MigrateRequest, operator: string): Promise<Reply<'checkMove'>> {
     const source = this.#remoteOwnerOfVm(request.guest);
-    if (source === null)
-      return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
+    const options = migrateOptionsFromWire(request);
+    if (source === null) return this.#node.checkMove(request.guest, options);
     await this.#checkForSource(source, request, operator);
-    return this.#forwardCall(source, 'checkMove', request, operator);
+    const actors = actorsOf(this.#node);
+    const { migrationId } = newMigrationIds(actors.random);
+    const remote = new RemoteMigration(actors, source, migrationId, operator);
+    return this.#run(remote.check(request.guest, options));
   }
 
-  async cancel(request: Request<'cancel'>, operator: string): Promise<void> {
-    const { migrationId } = request;
+  async cancel({ migrationId }: Request<'cancel'>, operator: string): Promise<void> {
     // A destination can cancel too.
     const isHere = this.#node.migrations().some((each) => each.migrationId === migrationId);
-    const source = isHere ? null : await this.#sourceOfMigration(migrationId);
-    if (source !== null) return void (await this.#forwardCall(source, 'cancel', request, operator));
+    const remote = isHere ? null : await this.#findRemoteMigration(migrationId, operator);
+    if (remote !== null) return void (await this.#run(remote.steer('cancel')));
     actorsByNode.get(this.#node)?.events.causes.attributeCancel(migrationId, operator);
     await this.#node.cancel(migrationId);
   }
 
   async limit(request: Request<'limitMigration'>, operator: string): Promise<void> {
-    const source = await this.#sourceOfMigration(request.migrationId);
-    if (source !== null) await this.#forwardCall(source, 'limitMigration', request, operator);
+    const remote = await this.#findRemoteMigration(request.migrationId, operator);
+    if (remote !== null) await this.#run(remote.limit(request.bytesPerSec));
     else await this.#node.setMigrationBandwidth(request.migrationId, request.bytesPerSec);
   }
 
@@ -123,20 +122,18 @@ export class MigrationForwarder {
     operator: string,
   ): Promise<Reply<M>> {
     if (host === null || host === this.#node.id) return READ_HANDLERS[method](this.#node) as never;
-    return (await this.#forwardCall(host, method, {} as never, operator)) as Reply<M>;
+    return (await this.#forwardRead(host, method, operator)) as Reply<M>;
   }
 
   /** The VMs that `host` has a process of. */
   async guestsOf(host: string): Promise<readonly GuestStatus[]> {
     if (host === this.#node.id) return this.#node.guests();
-    return (await this.#forwardCall(host, 'listGuests', {}, this.#node.id)).guests.map(
-      guestFromWire,
-    );
+    return (await this.#forwardRead(host, 'listGuests', this.#node.id)).guests.map(guestFromWire);
   }
 
   /** The unfinished migrations of another host. */
   async migrationsOf(host: string): Promise<readonly MigrationStatus[]> {
-    const { migrations } = await this.#forwardCall(host, 'listMigrations', {}, this.#node.id);
+    const { migrations } = await this.#forwardRead(host, 'listMigrations', this.#node.id);
     return migrations.map(migrationFromWire);
   }
 
@@ -168,7 +165,10 @@ export class MigrationForwarder {
     });
   }
 
-  async #sourceOfMigration(migrationId: string): Promise<string | null> {
+  async #findRemoteMigration(
+    migrationId: string,
+    operator: string,
+  ): Promise<RemoteMigration | null> {
     if (!this.#isForwardingEnabled) return null;
     const hasMigrationId = (each: { migrationId: string | null }) =>
       each.migrationId === migrationId;
@@ -176,7 +176,9 @@ export class MigrationForwarder {
     const found =
       this.#node.migrations().find(hasMigrationId) ??
       (await placement.moves()).moves.find(hasMigrationId);
-    return found === undefined || found.from === id ? null : found.from;
+    if (found === undefined || found.from === id) return null;
+    await this.#run(openLinkTo(actorsOf(this.#node), found.from));
+    return new RemoteMigration(actorsOf(this.#node), found.from, migrationId, operator);
   }
 
   /** Refuses what an older source would let pass: an option that it lacks, or a broken rule. */
@@ -188,7 +190,7 @@ export class MigrationForwarder {
     const { placement, calls } = actorsOf(this.#node);
     const options = migrateOptionsFromWire(request);
     await refuseIgnoredOptions(options, `the agent of "${source}"`, () =>
-      this.#forwardCall(source, 'listMigrateOptions', {}, operator),
+      this.#forwardRead(source, 'listMigrateOptions', operator),
     );
     await calls.begin<void>((done) =>
       checkRules(this.#node.id, placement, request.guest, options, done),
@@ -196,41 +198,31 @@ export class MigrationForwarder {
     await this.#run(openLinkTo(actorsOf(this.#node), source));
   }
 
-  /** `begin` returns the key under which the source reports. */
-  #follow(
-    source: string,
-    migrationId: string,
-    operator: string,
-    begin: (remote: RemoteMigration) => Promise<Uint8Array>,
-  ): FollowedMigration {
-    const remote = new RemoteMigration(actorsOf(this.#node), source, migrationId, operator);
+  /** `begun` resolves with the key under which the source reports. */
+  #follow(remote: RemoteMigration, begun: Promise<Uint8Array>): FollowedMigration {
     const progress$ = new Subject<MigrationProgress>();
     const follower: MigrationFollower = {
       onProgress: (progress) => progress$.next(progress),
       isCancelled: () => false,
       isAbandoned: () => !progress$.observed,
     };
-    return {
-      progress$,
-      done: begin(remote).then((key) => this.#run(remote.follow(key, follower))),
-    };
+    return { progress$, done: begun.then((key) => this.#run(remote.follow(key, follower))) };
   }
 
   #run<T>(steps: Steps<T>): Promise<T> {
     return runOnNode(actorsOf(this.#node), steps);
   }
 
-  async #forwardCall<M extends ReadMethod | Exclude<MigrationMethod, 'follow'>>(
+  async #forwardRead<M extends ReadMethod>(
     host: string,
     method: M,
-    request: Encodable<Request<M>>,
     operator: string,
   ): Promise<Response<M>> {
     const actors = actorsOf(this.#node);
     const { requestSerialize, responseDeserialize } = adminMethods[method];
     // Every host is asked for its guests, and one survey before that has served for all.
     if (method !== 'listGuests') await this.#run(openLinkTo(actors, host));
-    const message = bounded(requestSerialize(request));
+    const message = requestSerialize({} as never);
     const forwarded = { type: 'admin', method, message, operator } as const;
     const answer = await actors.calls.begin<Uint8Array>((done) =>
       actors.vms.call(host, forwarded, done),
@@ -238,17 +230,10 @@ export class MigrationForwarder {
     return responseDeserialize(Buffer.from(answer));
   }
 
-  async #serveForwardedRequest(request: ForwardedRequest): Promise<Uint8Array> {
+  async #serveForwardedRequest(request: ForwardedRequest, peer: string): Promise<Uint8Array> {
     if (!Object.hasOwn(READ_HANDLERS, request.method))
-      return this.#run(actorsOf(this.#node).vms.migrationCalls.answer(request));
+      return this.#run(actorsOf(this.#node).vms.migrationCalls.answer(request, peer));
     const method = request.method as ReadMethod;
     return bounded(adminMethods[method].responseSerialize(await READ_HANDLERS[method](this.#node)));
   }
-}
-
-function bounded(message: Uint8Array): Uint8Array {
-  if (message.length <= FORWARDED_MESSAGE_BYTES_MAX) return message;
-  throw new DwcpError('ERR_DWCP_LIMIT', 'the message is too large to pass between agents', {
-    hint: 'Run the command on the host that has the VM.',
-  });
 }
