@@ -131,39 +131,51 @@ export class NodeView {
   credentialsExpireWithin: (ms: number) => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progressByMigration = new Map<string, Subject<MigrationStatus>>();
+  readonly #shownGuests = new Map<string, GuestStatus>();
   #leader: string | null = null;
 
-  /**
-   * Updates a VM's status. An event is emitted only if its state, migration, epoch or pid changed;
-   * subscribers must poll for workload and memory figures.
-   */
   setGuestStatus(status: GuestStatus): void {
-    const before = this.guests.get(status.name);
     this.guests.set(status.name, status);
     this.problems.set(status.name, 'outcomeUnknown', status.state === 'outcomeUnknown');
+    this.#showGuest(status.name);
+  }
+
+  /** The VMs as users see them, which agrees with the `guest` events. */
+  currentGuests(): readonly GuestStatus[] {
+    return [...this.#shownGuests.values()];
+  }
+
+  /**
+   * A VM's state is polled, and would say `running` while its destination already runs it. An event
+   * is emitted only if its state, migration, epoch or pid changed; subscribers must poll for workload
+   * and memory figures.
+   */
+  #showGuest(name: string): void {
+    const polled = this.guests.get(name);
+    if (polled === undefined) return;
+    const isFrozen = polled.state === 'running' && this.#isFrozenByMigration(name);
+    const status: GuestStatus = isFrozen ? { ...polled, state: 'fenced' } : polled;
+    const before = this.#shownGuests.get(name);
+    this.#shownGuests.set(name, status);
     const isUnchanged =
       before?.state === status.state &&
       before.migrationId === status.migrationId &&
       before.epoch === status.epoch &&
       before.pid === status.pid;
-    if (!isUnchanged) this.events$.next({ type: 'guest', guest: status.name, status });
+    if (!isUnchanged) this.events$.next({ type: 'guest', guest: name, status });
   }
 
-  /** A VM's state is polled, and would say `running` while its destination already runs it. */
-  currentGuests(): readonly GuestStatus[] {
-    const frozen = this.unfinishedMigrations()
-      .filter(({ side, phase }) => side === 'source' && PHASES_AFTER_FREEZE.has(phase))
-      .map(({ guest }) => guest);
-    return [...this.guests.values()].map((guest) =>
-      guest.state === 'running' && frozen.includes(guest.name)
-        ? { ...guest, state: 'fenced' }
-        : guest,
+  #isFrozenByMigration(vm: string): boolean {
+    return [...this.migrations.values()].some(
+      ({ guest, side, phase }) =>
+        guest === vm && side === 'source' && PHASES_AFTER_FREEZE.has(phase),
     );
   }
 
   removeGuest(guest: string): void {
     this.needsByVm.delete(guest);
     this.problems.set(guest, 'outcomeUnknown', false);
+    this.#shownGuests.delete(guest);
     if (this.guests.delete(guest)) this.events$.next({ type: 'guest', guest, status: null });
   }
 
@@ -246,6 +258,8 @@ export class NodeView {
         this.#progressByMigration.has(id) || this.migrations.get(id)?.isWaiting || this.isHeld(id);
       if (!isOpen) this.migrations.delete(id);
     }
+    // After a completed migration the source's copy does not run again, and is about to be removed.
+    if (status.phase !== 'completed') this.#showGuest(status.guest);
     this.#progressByMigration.get(status.migrationId)?.next(status);
     this.events$.next({ type: 'migration', status });
   }
