@@ -5,6 +5,7 @@ import {
   type DestinationInput,
   DestinationStateMachine,
 } from '../../src/protocols/migration/destination.ts';
+import { parkedError } from '../../src/protocols/vms/parking.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { assertMigrated, settle } from './migration-scenes.ts';
 import { REFERENCE } from './migration-world/migration-script.ts';
@@ -50,6 +51,12 @@ test("a cancelled migration's error says that the VM keeps running, unless it ha
   assert.match(world.source.failure?.hint ?? '', /keeps running at the source/);
   world.stepSource({ type: 'cancel', reason, hasVmExited: true });
   assert.equal(world.source.failure, reason);
+});
+
+test('the error of a migration whose VM was parked does not say that the VM keeps running', () => {
+  const world = waiting();
+  world.stepSource({ type: 'cancel', reason: parkedError('vm', 'migrate') });
+  assert.match(world.source.failure?.hint ?? '', /stays at the source\. It is paused meanwhile/);
 });
 
 test('the migration is aborted if the destination QEMU never starts', () => {

@@ -71,7 +71,9 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
 
 /** Adds the VM's location to the hint, because an operator asks that first. */
 function withVmLocationHint(error: DwcpError, parameters: MigrationParameters): DwcpError {
-  const locationHint = `"${parameters.guestName}" ${isLive(parameters) ? 'keeps running' : 'stays'} at the source.`;
+  // An error about the VM's state may mean that it does not run, as when it is parked.
+  const isRunning = isLive(parameters) && error.code !== 'ERR_DWCP_GUEST_STATE';
+  const locationHint = `"${parameters.guestName}" ${isRunning ? 'keeps running' : 'stays'} at the source.`;
   return new DwcpError(error.code, error.message, {
     hint: error.hint === null ? locationHint : `${locationHint} ${error.hint}`,
     cause: error,
