@@ -17,6 +17,8 @@ export const EVENT_KINDS = [
   'agentStart',
   'removal',
   'recovery',
+  /** The destination of a stopped VM's migration has put the VM in place. */
+  'arrival',
 ] as const;
 
 export const EVENT_RESULTS = ['done', 'failed', 'cancelled'] as const;

@@ -4,7 +4,6 @@
  */
 
 import type { dwcp } from '#wire';
-import type { ClusterEvent } from '../../ports/events.ts';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import type { Digests, WriteSample } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
@@ -17,7 +16,6 @@ import {
   type SourceResult,
   SourceStateMachine,
 } from '../../protocols/migration/source.ts';
-import { isLive } from '../../protocols/migration/types.ts';
 import type { FrozenCopyStatus } from '../../protocols/ownership/claim.ts';
 import { assert } from '../../util/assert.ts';
 import {
@@ -108,7 +106,7 @@ export class SourceSession {
     this.#machine = new SourceStateMachine({
       ...options,
       self: from,
-      events: this.#events(),
+      listEvents: () => options.ownership.events?.() ?? [],
       ...facts,
     });
     this.#report = new SourceReportBuilder(options, this.#machine, context.nowUs());
@@ -196,12 +194,7 @@ export class SourceSession {
     if (history === this.#ownershipHistory) return;
     this.#ownershipHistory = history;
     const vm = ownership.get(parameters.guestName);
-    this.#step({ type: 'history', history, events: this.#events(), vm }, context);
-  }
-
-  #events(): readonly ClusterEvent[] {
-    const { ownership, parameters } = this.#options;
-    return isLive(parameters) ? [] : (ownership.events?.() ?? []);
+    this.#step({ type: 'history', history, vm }, context);
   }
 
   #sampleWritesIfDue(context: Context): void {

@@ -28,6 +28,7 @@ const WORDS_BY_KIND: Readonly<Record<EventKind, readonly [done: string, tried: s
   agentStart: ['agent started', 'start'],
   removal: ['removed from the cluster', 'removal'],
   recovery: ['recovered by force', 'recovery'],
+  arrival: ['arrived', 'arrival'],
 };
 
 const WORDS_BY_CHANNEL: Readonly<Record<ClusterEvent['via'], string>> = {

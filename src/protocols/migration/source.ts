@@ -300,7 +300,6 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'foundRunning':
       return onVmFoundRunningHere(state);
     case 'history':
-      state.events = input.events ?? [];
       return onHistoryAndOwnerChanged(state, input.history, input.vm);
   }
 }

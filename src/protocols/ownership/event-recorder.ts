@@ -107,6 +107,7 @@ export class EventRecorder {
   /** For what changes no table. Under PBFT one host's word must not put a VM anywhere. */
   onReported({ host, event: note = {} }: Command<'report'>): void {
     const { kind, result = 'done', vm, migrationId } = note;
+    if (kind === 'arrival') return this.#onArrived(host, note);
     if (result === 'done' && kind !== 'fencing' && kind !== 'agentStart') return;
     const events = this.#state.events.about(note);
     if (migrationId) {
@@ -160,6 +161,15 @@ export class EventRecorder {
     this.onRan(vm);
     const facts = { vm, from, host: to, epoch, beganAtMs: note?.atMs ?? 0 };
     this.#openActByVm.set(vm, { migrationId, ...note, kind: 'migration', ...facts });
+  }
+
+  /** The source deletes its copy on this event, so only the migration's destination may cause it. */
+  #onArrived(host: string, note: EventNote): void {
+    const entry = this.#state.get(note.vm ?? '');
+    if (entry?.owner !== host || entry.epoch !== note.epoch || entry.by.type !== 'migrated') return;
+    const events = this.#state.events.about(note);
+    if (!events.some(({ kind, epoch }) => kind === 'arrival' && epoch === entry.epoch))
+      this.#add({ ...note, host });
   }
 
   #onUnregistered({ vm, host, epoch, event: note = {} }: Command<'unregister'>): void {

@@ -6,6 +6,7 @@ import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
+import { DiskStorage } from '../../../src/storage/records.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { HOSTS, Site } from './site.ts';
 
@@ -14,6 +15,33 @@ function crashSourceAfterCommit(site: Site): void {
   site.migrate('a', 'b');
   group.until(() => group.node('b').view.heldStoppedVms.has('db'), 'b holds the VM');
   group.host('a').crash();
+}
+
+/** b owns the VM, has not put it in place, and has lost its record of it. */
+function loseArrival(site: Site): void {
+  const { group } = site;
+  site.settleError = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd does not run');
+  site.migrate('a', 'b');
+  site.pass(5);
+  new DiskStorage(group.host('b').disk).remove('guest/db', () => {});
+  site.pass(1);
+  group.host('b').crash();
+  site.restart('b');
+  site.pass(10);
+  assert.equal(group.node('b').ownership.get('db')?.owner, 'b');
+}
+
+function declareOff(site: Site): void {
+  const { knowledge } = site.group.node('b').vms;
+  assert.ok(site.run('b', new Stop('db', { alreadyOff: true }, knowledge)).ok);
+}
+
+function assertSourceKeepsVm(site: Site): void {
+  site.pass(10);
+  const { phase, error } = site.sourceStatus();
+  assert.deepEqual([phase, [...site.readyHosts], site.departedHosts], ['failed', ['a'], []]);
+  assert.match(`${error?.hint}`, /a keeps its files, and a domain's snapshots/);
+  assert.doesNotMatch(`${error?.message} ${error?.hint}`, /process|memory|frozen/);
 }
 
 test('a stopped VM migrates there and back, and can start as soon as its receipt has come', () => {
@@ -38,7 +66,9 @@ test('a stopped VM migrates there and back, and can start as soon as its receipt
     events.filter(({ kind }) => kind !== 'definition').map(({ kind, detail }) => [kind, detail]),
     [
       ['migration', 'while stopped'],
+      ['arrival', null],
       ['migration', 'while stopped'],
+      ['arrival', null],
     ],
   );
 });
@@ -129,10 +159,71 @@ test('a source that died after the commit keeps a VM that was claimed before it 
   site.run('c', new Start('db', 'c', group.node('c').vms.knowledge));
   assert.ok(site.bootedHosts.includes('c'));
   site.restart('a');
+  assertSourceKeepsVm(site);
+});
+
+test('the source keeps a VM that is declared off on a destination where it has not arrived', () => {
+  const site = new Site(false);
+  loseArrival(site);
+  declareOff(site);
+  assertSourceKeepsVm(site);
+});
+
+test('a source that was down keeps a VM that was declared off and started, but never arrived', () => {
+  const site = new Site(true);
+  loseArrival(site);
+  site.group.host('a').crash();
   site.pass(10);
-  const { phase, error } = site.sourceStatus();
-  assert.deepEqual([phase, [...site.readyHosts], site.departedHosts], ['failed', ['a'], []]);
-  assert.match(`${error?.hint}`, /a keeps its files, and a domain's snapshots/);
+  declareOff(site);
+  site.run('b', new Start('db', 'b', site.group.node('b').vms.knowledge));
+  assert.deepEqual(site.bootedHosts, ['b']);
+  site.restart('a');
+  assertSourceKeepsVm(site);
+});
+
+test("neither the destination's report of a run nor another host's word proves an arrival", () => {
+  const site = new Site(false);
+  loseArrival(site);
+  const run = { vm: 'db', host: 'b', epoch: site.group.node('b').ownership.get('db')?.epoch ?? 0 };
+  site.group.commits('c', { type: 'report', host: 'c', event: { kind: 'arrival', ...run } });
+  site.group.commits('b', { type: 'ran', ...run, images: [] });
+  assertSourceKeepsVm(site);
+});
+
+test('a claim of a stopped VM speaks of no process, whether the copy is undecided or outdated', () => {
+  const site = new Site(false);
+  const { group } = site;
+  const claimAs = (host: string): void => {
+    const epoch = group.node(host).ownership.get('db')?.epoch ?? 0;
+    group.commits(host, { type: 'claim', vm: 'db', host, epoch, operator: 'op' });
+  };
+  loseArrival(site);
+  claimAs('a');
+  site.pass(5);
+  const { message, hint } = site.sourceStatus().error ?? assert.fail();
+  assert.match(`${hint}`, /--resume-copy/);
+  assert.doesNotMatch(message, /process|paused/);
+
+  group.host('a').crash();
+  site.pass(10);
+  claimAs('c');
+  const epoch = group.node('c').ownership.get('db')?.epoch ?? 0;
+  group.commits('c', { type: 'claim', vm: 'db', host: 'a', epoch, operator: 'op' });
+  site.restart('a');
+  assertSourceKeepsVm(site);
+});
+
+test("the source lists the cluster's events only once the VM has left it", (t) => {
+  const site = new Site(false);
+  const { ownership } = site.group.node('a');
+  const events = t.mock.method(ownership as Required<typeof ownership>, 'events');
+  site.settleError = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd does not run');
+  site.migrate('a', 'b');
+  site.pass(5);
+  assert.deepEqual([ownership.get('db')?.owner, events.mock.callCount()], ['b', 0]);
+  site.settleError = null;
+  site.awaitReceipt();
+  assert.ok(events.mock.callCount() > 0);
 });
 
 test("a VM that is slow to settle points to its destination's log, and to a claim only while that host is unreachable", () => {

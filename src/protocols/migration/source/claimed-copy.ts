@@ -50,10 +50,11 @@ export function awaitResumeOrDiscardChoice(state: SourceState): void {
   state.enterPhase('outcomeUnknown', `${error.message}. ${error.hint}`);
 }
 
+/** Also for a stopped VM, whose copy is only its files. */
 export function frozenCopyUndecidedError(vm: string): DwcpError {
   const discard = shell`dwcp vm claim ${vm} --host-is-fenced --discard-copy`;
   const resume = shell`dwcp vm claim ${vm} --host-is-fenced --resume-copy`;
-  const what = `the process of "${vm}" that a migration left on this host stays paused: it is unknown whether the VM ran at its destination and wrote to its disks`;
+  const what = `the copy of "${vm}" that a migration left on this host must not run yet: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `To boot it from its disks: ${discard}, then start it. Only if the VM never ran at the destination: ${resume}`,
   });

@@ -124,7 +124,7 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
     // An operator gave the VM back to this host with `dwcp vm claim`. The VM frozen here is still
     // current only if the claim directly followed the commit and the destination never resumed it.
-    if (state.hasPeerResumedVm || vm.epoch > epoch + 1) return destroyOutdatedCopy(state);
+    if (state.hasPeerResumedVm || vm.epoch > epoch + 1) return destroyOutdatedCopy(state, vm);
     return onClaimedByOperator(state, vm.by.operator);
   }
   onAborted(state);
@@ -262,7 +262,7 @@ export function onClaimedByOperator(state: SourceState, operator: string): void 
     'ERR_DWCP_CANCELLED',
     `the migration of "${state.options.parameters.guestName}" ended because an operator gave the VM back to the source host with "dwcp vm claim" (claimed by ${operator})`,
     {
-      hint: 'The VM runs at the source again.',
+      hint: `The VM ${isLive(state.options.parameters) ? 'runs at the source again' : 'stays at the source'}.`,
     },
   );
   state.logDecision('claim', `${operator} has claimed the VM for this host`);
@@ -337,7 +337,8 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
  * Destroys the source's frozen VM although an operator gave ownership back to this host. The VM has
  * run elsewhere since it was frozen here, so the state here is stale.
  */
-function destroyOutdatedCopy(state: SourceState): void {
+function destroyOutdatedCopy(state: SourceState, vm: VmOwnership): void {
+  if (!isLive(state.options.parameters)) return onOwnershipLost(state, vm);
   const what = `the paused process of "${state.options.parameters.guestName}" that a migration left on this host was killed: the VM ran, or may have run, on another host after the pause, so the memory of that process cannot be trusted`;
   state.logDecision('lost', what);
   state.isVmLostOrReassigned = true;

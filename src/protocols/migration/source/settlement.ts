@@ -3,12 +3,13 @@
  */
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { recordKey } from '../types.ts';
+import { isLive, recordKey } from '../types.ts';
 import { equalityVerdictOf } from '../verdict.ts';
 import { abortAndResumeVm, deleteMigrationRecords } from './abort.ts';
 import { deleteOutgoingRecord } from './outgoing-record.ts';
 import { onVmResumedForReattach } from './reattach.ts';
 import type { SourceState } from './state.ts';
+import { hasArrivedStopped, stoppedVmKeptError } from './stopped.ts';
 import type { OperationWithoutResult, PageComparisonResult } from './types.ts';
 
 /** Longer than the 5 s after which a guest's file system usually commits its journal. */
@@ -19,9 +20,11 @@ export function destroySource(state: SourceState): void {
     state.isCommitted || state.isVmLostOrReassigned,
     'the source is destroyed only once another host owns the VM',
   );
+  const isStopped = !isLive(state.options.parameters);
+  state.isArrivalInDoubt ||= isStopped && !hasArrivedStopped(state);
   if (state.isArrivalInDoubt && !state.isVmLostOrReassigned) {
     state.isVmLostOrReassigned = true;
-    state.failure = arrivalInDoubtError(state);
+    state.failure = isStopped ? stoppedVmKeptError(state) : arrivalInDoubtError(state);
   }
   state.cancelTimer('verify');
   const action = state.differentPages > 0 ? 'keeping' : 'removing';

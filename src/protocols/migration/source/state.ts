@@ -3,7 +3,6 @@
  * machine share them.
  */
 
-import type { ClusterEvent } from '../../../ports/events.ts';
 import type { DigestRun } from '../../../ports/memory.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { Interval } from '../../../ports/placement.ts';
@@ -196,7 +195,6 @@ export class SourceState {
    * Null while the cluster uses an older log format.
    */
   vmHistory: VmHistory | null;
-  events: readonly ClusterEvent[];
   /**
    * An operator gave the VM back to this host with `dwcp vm claim`, and must still choose whether
    * to resume or discard the VM process that this host froze for the switchover.
@@ -248,7 +246,6 @@ export class SourceState {
       options.hasWritableDisks ?? options.parameters.launch.hasWritableDisks;
     this.isLinkUp = options.isLinkUp;
     this.vmHistory = options.history ?? null;
-    this.events = options.events ?? [];
     this.isFrozenProcessGone = options.isFrozenProcessGone ?? false;
     this.isPostcopy = options.isPostcopy ?? false;
     this.hasPeerResumedVm = options.isOutdated ?? false;

@@ -198,7 +198,6 @@ export type SourceInput =
   | {
       readonly type: 'history';
       readonly history: VmHistory | null;
-      readonly events?: readonly ClusterEvent[];
       readonly vm: VmOwnership | null;
     };
 
@@ -332,8 +331,8 @@ export interface SourceOptions extends SourceMigrationSpec {
    * migration begins.
    */
   readonly history?: VmHistory | null;
-  /** The cluster's events at the same moment. Only the migration of a stopped VM needs them. */
-  readonly events?: readonly ClusterEvent[];
+  /** Lists all of the cluster's events. Only the end of a stopped VM's migration needs them. */
+  readonly listEvents?: () => readonly ClusterEvent[];
   /** The agent restarted, and found that the frozen VM's process no longer exists. */
   readonly isFrozenProcessGone?: boolean;
 }

@@ -32,6 +32,9 @@ export function settlementOf(held: HeldStoppedVm, entry: VmOwnership | null): Se
   if (migration !== null) return { type: 'wait' };
   const run = { vm, host, epoch };
   const reports: OwnershipCommand[] = [];
+  // It comes first, because the source looks for it as soon as the VM's history or entry changes.
+  if (by.type === 'migrated')
+    reports.push({ type: 'report', host, event: { kind: 'arrival', vm, epoch } });
   // A claim has made the log forget that the VM is stopped.
   if (by.type === 'claimed')
     reports.push({ type: 'ended', ...run, ending: 'stopped', bootId: null });
