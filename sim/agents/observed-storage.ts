@@ -10,6 +10,7 @@ import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { sha256 } from '../pbft/signing.ts';
+import { watchWrites } from '../raft/watch-writes.ts';
 import type { SimHost } from '../world/world.ts';
 
 /** A step in the change of one record. */
@@ -81,16 +82,7 @@ export function observedLogs({ disk }: SimHost, onError: () => void): OpenRaftLo
 
 /** A replica halts when its log fails. The host goes on without the replica until its restart. */
 function observedLog(log: RaftLog, onError: () => void): RaftLog {
-  return {
-    write: (write, done) =>
-      log.write(write, (outcome) => {
-        if (!outcome.ok) onError();
-        done(outcome);
-      }),
-    saveSnapshot: (snapshot, data, done) => log.saveSnapshot(snapshot, data, done),
-    readSnapshot: (snapshot, offset, lengthBytes, done) =>
-      log.readSnapshot(snapshot, offset, lengthBytes, done),
-    verifySnapshot: (snapshot, done) => log.verifySnapshot(snapshot, done),
-    close: (done) => log.close(done),
-  };
+  return watchWrites(log, (_, isDurable) => {
+    if (!isDurable) onError();
+  });
 }

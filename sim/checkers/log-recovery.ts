@@ -3,6 +3,7 @@
 import type { LogPosition } from '../../src/protocols/raft/log.ts';
 import type { RaftLog, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
+import { watchWrites } from '../raft/watch-writes.ts';
 
 export class LogRecovery {
   /** The end of each host's log when the log last reported all writes durable. */
@@ -24,18 +25,9 @@ export class LogRecovery {
 
   /** Wraps a log to record which writes it reports as durable. */
   watched(host: string, log: RaftLog): RaftLog {
-    return {
-      write: (write, done) =>
-        log.write(write, (outcome) => {
-          if (outcome.ok) this.#wrote(host, write);
-          done(outcome);
-        }),
-      saveSnapshot: (snapshot, data, done) => log.saveSnapshot(snapshot, data, done),
-      readSnapshot: (snapshot, offset, lengthBytes, done) =>
-        log.readSnapshot(snapshot, offset, lengthBytes, done),
-      verifySnapshot: (snapshot, done) => log.verifySnapshot(snapshot, done),
-      close: (done) => log.close(done),
-    };
+    return watchWrites(log, (write, isDurable) => {
+      if (isDurable) this.#wrote(host, write);
+    });
   }
 
   #wrote(host: string, write: RaftWrite): void {
