@@ -20,7 +20,7 @@ import {
 } from './heartbeat-reader.ts';
 import { HOSTS, type Host, Network } from './network.ts';
 
-const AGENT = new URL('./failpoint-agent.js', import.meta.url);
+const AGENT = new URL('../integration/faults/faulty-agent.js', import.meta.url);
 export const GUEST = 'vm';
 
 export class SoakCluster {
@@ -57,11 +57,11 @@ export class SoakCluster {
       settings: { ...withPipes(arm.settings, scratch), bulkPort },
       program: await bundled(AGENT),
       hosts,
-      flags: (directory, node) => [
-        ...['--test-failpoints', failPointFile(directory, node)],
-        ...['--dial-through', network.dialPrefix(node)],
-      ],
-      environment: () => ({ DWCP_GUEST_HEARTBEAT: pipePath }),
+      environment: (directory, node) => ({
+        DWCP_FAIL_POINT: failPointFile(directory, node),
+        DWCP_DIAL_THROUGH: network.dialPrefix(node),
+        DWCP_GUEST_HEARTBEAT: pipePath,
+      }),
     });
     const heartbeatReader = memoryReader ?? new SerialHeartbeatReader(cluster.directory);
     const soak = new SoakCluster({ network, heartbeatReader, cluster, arm, scratch });
@@ -90,7 +90,7 @@ export class SoakCluster {
   /** The agent's pid, or null while it is down. */
   pidOf(host: Host): number | null {
     const config = join(this.#cluster.directory, `${host}.yaml`);
-    const found = guestProcesses('failpoint-agent').find(({ args }) => args.includes(config));
+    const found = guestProcesses('faulty-agent').find(({ args }) => args.includes(config));
     return found?.pid ?? null;
   }
 
