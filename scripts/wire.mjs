@@ -51,7 +51,9 @@ function runtime() {
   const read = (path) => readFileSync(require.resolve(`protobufjs/${path}`), 'utf8');
   const bundle = read('dist/minimal/protobuf.js');
   const isolated = patch(bundle, /\/\/ Expose globally.*?(?=\/\/ Be nice to CommonJS)/s, SETTINGS);
-  return `/*\n${read('LICENSE')}*/\n${patch(isolated, /\/\/# sourceMappingURL=.*/, '')}`;
+  // It would join a longer string from pieces, which V8 keeps as a tree of several times its size.
+  const flat = patch(isolated, /TEXT_DECODER_MIN_LENGTH = 64/, 'TEXT_DECODER_MIN_LENGTH = 13');
+  return `/*\n${read('LICENSE')}*/\n${patch(flat, /\/\/# sourceMappingURL=.*/, '')}`;
 }
 
 /** A command uses a few of the hundreds of classes, so each is made at its first use. */

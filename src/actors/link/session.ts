@@ -56,7 +56,7 @@ export class LinkSession {
    * Returns false if the send buffer is full. The peer is not reading, so the link counts as lost.
    */
   send(envelope: dwcp.IEnvelope): boolean {
-    return this.channel.send(dwcp.Envelope.encode(envelope).finish()) !== 'full';
+    return this.channel.send(dwcp.Envelope.encode(envelope).finish(true)) !== 'full';
   }
 
   ping(nowUs: number): boolean {
