@@ -5,7 +5,6 @@
  */
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
-import { assert } from '../../util/assert.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 import { ByteWriter } from './byte-writer.ts';
@@ -36,7 +35,6 @@ export class SegmentWriter {
   readonly #identity: RaftLogIdentity;
   readonly #options: RaftLogOptions;
   readonly #buffer = new ByteWriter(64 * 1024);
-  readonly #zeros: Uint8Array;
   #writePosition: SegmentWritePosition;
 
   constructor(
@@ -48,10 +46,6 @@ export class SegmentWriter {
     this.#disk = disk;
     this.#identity = identity;
     this.#options = options;
-    const { segmentGrowthBytesMax } = options;
-    this.#zeros = new Uint8Array(
-      segmentGrowthBytesMax + segmentGrowthBytesMax / ZERO_FILL_BATCHES_MIN + 2 * SECTOR_BYTES,
-    );
     this.#writePosition = end;
   }
 
@@ -139,8 +133,7 @@ export class SegmentWriter {
   }
 
   #writeZeros(from: number, to: number): Steps<void> {
-    assert(to - from <= this.#zeros.length, 'only a short batch is followed by zeros');
-    return this.writeAndSync(from, this.#zeros.subarray(0, to - from));
+    return this.writeAndSync(from, new Uint8Array(to - from));
   }
 
   /** Queues the change and the sync together. The disk performs them in order. */
