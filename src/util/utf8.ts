@@ -1,5 +1,5 @@
 const encoder = new TextEncoder();
 
 export function utf8Length(text: string): number {
-  return encoder.encode(text).length;
+  return /\P{ASCII}/u.test(text) ? encoder.encode(text).length : text.length;
 }

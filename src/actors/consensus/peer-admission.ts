@@ -223,10 +223,12 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
 
   #updateFromLog({ machine }: AppliedLog): void {
     const era = machine.eraVoting.era.number;
-    const starts = this.#currentAndFormerVoters.flatMap((host): KnownAgentStart[] => {
+    const starts: KnownAgentStart[] = [];
+    for (const host of this.#currentAndFormerVoters) {
       const [boot, number] = [machine.lastBootOf(host), machine.hosts.get(host)?.number];
-      return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
-    });
+      if (boot === null || number === undefined) continue;
+      starts.push({ host, number, era, bootCount: boot.bootCount, nonce: boot.nonce });
+    }
     const before = this.#knownIntroduction;
     const { identity } = machine.upgrade;
     // A forced recovery begins a new era, and is the only way in which an identity changes.

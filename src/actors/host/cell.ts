@@ -34,6 +34,8 @@ export interface CellRuntime {
   stopCell(cell: AnyCell): void;
 }
 
+const NOT_STARTED: unique symbol = Symbol('not started');
+
 const cellsByRef = new WeakMap<object, AnyCell>();
 
 /** Returns the cell behind an actor reference that this runtime created. */
@@ -65,7 +67,7 @@ export class Cell<S, M> implements ActorContext<M> {
   #watchers: { readonly cell: AnyCell; readonly toMessage: (terminated: Terminated) => unknown }[] =
     [];
   #pendingEffects: (() => void)[] = [];
-  #state: { readonly value: S } | null = null;
+  #state: S | typeof NOT_STARTED = NOT_STARTED;
 
   constructor(runtime: CellRuntime, parent: AnyCell | null, options: SpawnOptions<S, M>) {
     assert(/^[A-Za-z0-9._-]+$/.test(options.name), `an actor name, got "${options.name}"`);
@@ -110,17 +112,17 @@ export class Cell<S, M> implements ActorContext<M> {
   /** Delivers at most `limit` messages. Returns true if more are queued. */
   runTurn(limit: number): boolean {
     for (let count = 0; count < limit && !this.isStopping; count += 1) {
-      if (this.#state === null) {
+      const state = this.#state;
+      if (state === NOT_STARTED) {
         this.#runtime.run(this, () => this.#store(this.#options.initialState(this)));
         continue;
       }
-      const { value } = this.#state;
       const mailboxEntry = this.mailbox.take();
       if (mailboxEntry === null) return false;
       if (mailboxEntry.timerId !== null) this.#timers.delete(mailboxEntry.timerId);
       this.#runtime.countDeliveredMessage();
       this.#runtime.run(this, () =>
-        this.#store(this.#options.behavior(value, mailboxEntry.message, this)),
+        this.#store(this.#options.behavior(state, mailboxEntry.message, this)),
       );
     }
     return !this.isStopping && this.mailbox.size > 0;
@@ -134,7 +136,7 @@ export class Cell<S, M> implements ActorContext<M> {
     for (const armedTimer of this.#timers.values()) armedTimer.timer.cancel();
     this.#timers.clear();
     try {
-      if (this.#state !== null) this.#options.onStop?.(this.#state.value);
+      if (this.#state !== NOT_STARTED) this.#options.onStop?.(this.#state);
     } catch (error) {
       this.#runtime.report(this, error);
     }
@@ -241,7 +243,7 @@ export class Cell<S, M> implements ActorContext<M> {
         `the behaviour of ${this.self.path} returned a promise; it must be synchronous`,
       );
     }
-    this.#state = { value: state };
+    this.#state = state;
     // An effect may add further effects, so the list is drained, not copied.
     for (
       let run = this.#pendingEffects.shift();

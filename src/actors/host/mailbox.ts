@@ -8,6 +8,7 @@ export interface MailboxEntry<M> {
   /** The id of the timer that sent this message, if any. */
   readonly timerId: string | null;
   cancelled: boolean;
+  next: MailboxEntry<M> | null;
 }
 
 /**
@@ -16,8 +17,8 @@ export interface MailboxEntry<M> {
  */
 export class Mailbox<M> {
   readonly #unreservedCountMax: number;
-  #entries: MailboxEntry<M>[] = [];
-  #headIndex = 0;
+  #first: MailboxEntry<M> | null = null;
+  #last: MailboxEntry<M> | null = null;
   #unreservedCount = 0;
   #deliverableCount = 0;
 
@@ -34,12 +35,12 @@ export class Mailbox<M> {
   offer(message: M): boolean {
     if (this.#unreservedCount >= this.#unreservedCountMax) return false;
     this.#unreservedCount += 1;
-    this.#push({ message, reserved: false, timerId: null, cancelled: false });
+    this.#push({ message, reserved: false, timerId: null, cancelled: false, next: null });
     return true;
   }
 
   putReserved(message: M, timerId: string | null = null): MailboxEntry<M> {
-    return this.#push({ message, reserved: true, timerId, cancelled: false });
+    return this.#push({ message, reserved: true, timerId, cancelled: false, next: null });
   }
 
   cancel(entry: MailboxEntry<M>): void {
@@ -50,13 +51,11 @@ export class Mailbox<M> {
 
   take(): MailboxEntry<M> | null {
     for (;;) {
-      const entry = this.#entries[this.#headIndex];
-      if (entry === undefined) return null;
-      this.#headIndex += 1;
-      if (this.#headIndex === this.#entries.length || this.#headIndex >= 1024) {
-        this.#entries = this.#entries.slice(this.#headIndex);
-        this.#headIndex = 0;
-      }
+      const entry = this.#first;
+      if (entry === null) return null;
+      this.#first = entry.next;
+      entry.next = null;
+      if (this.#first === null) this.#last = null;
       if (entry.cancelled) continue;
       // Mark the message as cancelled now that it has left the queue, so that a later `cancel` of
       // it does not decrement `#deliverableCount` a second time.
@@ -68,7 +67,9 @@ export class Mailbox<M> {
   }
 
   #push(entry: MailboxEntry<M>): MailboxEntry<M> {
-    this.#entries.push(entry);
+    if (this.#last === null) this.#first = entry;
+    else this.#last.next = entry;
+    this.#last = entry;
     this.#deliverableCount += 1;
     return entry;
   }

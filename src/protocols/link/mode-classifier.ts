@@ -147,11 +147,13 @@ export function classifyPath(
 }
 
 /** The thresholds with hysteresis applied in favour of the current mode. */
-function withHysteresis(current: LinkMode, thresholds: ModeThresholds): ModeThresholds {
+function withHysteresis(
+  current: LinkMode,
+  thresholds: ModeThresholds,
+): Pick<ModeThresholds, 'nearUs' | 'farUs' | 'wideBytesPerSec'> {
   const { nearUs, farUs, wideBytesPerSec, hysteresis } = thresholds;
   const [raiseFactor, lowerFactor] = [1 + hysteresis, 1 - hysteresis];
   return {
-    ...thresholds,
     nearUs: nearUs * (current === 'datacenter' ? raiseFactor : lowerFactor),
     farUs: farUs * (current === 'internet' ? lowerFactor : raiseFactor),
     wideBytesPerSec: wideBytesPerSec * (current === 'internet' ? raiseFactor : lowerFactor),
