@@ -3,7 +3,7 @@
  * an `await` runs at the simulated instant at which its promise settled. The whole run is one
  * synchronous call, which keeps the test runner and other simulations out of it.
  */
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { SimFiles } from '../files/files.ts';
 import { simulateNodeNetwork } from '../sockets/node-network.ts';
@@ -55,6 +55,8 @@ export class SimEventLoop implements Disposable {
   readonly #isExpected: (error: unknown, process: SimProcess) => boolean;
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
+  /** Entering a process's scope is much cheaper than `running.run`, which copies the context. */
+  readonly #scopes = new WeakMap<SimProcess, AsyncResource>();
   readonly #undo: readonly (() => void)[];
 
   /** An error that nothing caught fails the run, unless `isExpected` returns true for it. */
@@ -127,7 +129,7 @@ export class SimEventLoop implements Disposable {
 
   /** Runs the test's own code between two events. */
   observe(code: () => void): void {
-    running.run(this.observer, code);
+    this.#scopeOf(this.observer).runInAsyncScope(code);
     this.#jobs.drain();
   }
 
@@ -148,10 +150,18 @@ export class SimEventLoop implements Disposable {
   #perform(event: SimEvent): void {
     const process = event.owner === null ? this.observer : this.processOf(event.owner as SimHost);
     try {
-      running.run(process, event.run, event);
+      this.#scopeOf(process).runInAsyncScope(event.run, null, event);
     } finally {
       this.#jobs.drain();
     }
+  }
+
+  #scopeOf(process: SimProcess): AsyncResource {
+    const known = this.#scopes.get(process);
+    if (known !== undefined) return known;
+    const scope = running.run(process, () => new AsyncResource('SimProcess'));
+    this.#scopes.set(process, scope);
+    return scope;
   }
 
   #current(): SimProcess {

@@ -13,7 +13,7 @@ export class NeedlessPause {
   readonly #log: GuestLog;
   readonly #copies: (vm: string) => readonly GuestProcess[];
   /** The VMs that do not run, and when each last ran or had a reason not to. */
-  #excusedUs = new Map<VmHistory, number>();
+  #stopped: readonly { readonly history: VmHistory; excusedUs: number }[] = [];
   #seenVersion = 0;
 
   constructor(log: GuestLog, copies: (vm: string) => readonly GuestProcess[]) {
@@ -25,13 +25,14 @@ export class NeedlessPause {
     if (this.#seenVersion !== this.#log.version) {
       this.#seenVersion = this.#log.version;
       const off = [...this.#log.vms.values()].filter(({ runner }) => runner === null);
-      this.#excusedUs = new Map(off.map((each) => [each, this.#excusedUs.get(each) ?? nowUs]));
+      const known = new Map(this.#stopped.map((each) => [each.history, each]));
+      this.#stopped = off.map((history) => known.get(history) ?? { history, excusedUs: nowUs });
     }
-    for (const [history, sinceUs] of this.#excusedUs) {
-      const { vm, lostBecause, isPausedByOperator } = history;
+    for (const stopped of this.#stopped) {
+      const { vm, lostBecause, isPausedByOperator } = stopped.history;
       if (lostBecause !== null || isPausedByOperator || this.#copies(vm).some(isSilent)) {
-        this.#excusedUs.set(history, nowUs);
-      } else if (nowUs - sinceUs > PAUSE_MAX_US) {
+        stopped.excusedUs = nowUs;
+      } else if (nowUs - stopped.excusedUs > PAUSE_MAX_US) {
         return `${vm} has been paused for ${PAUSE_MAX_US / 1e6} s, and every QEMU of it answers`;
       }
     }
