@@ -1,5 +1,6 @@
 /** What `dwcp host drain` and `dwcp host restore` do. */
 import type { AdminClient } from '../agent/admin-client.ts';
+import { isUnreachable } from '../agent/vm-problems.ts';
 import type { GroupMember } from '../api.ts';
 import type { Plan } from '../ports/placement.ts';
 import { hasAppliedLog } from '../protocols/placement/cluster.ts';
@@ -63,9 +64,12 @@ export async function restoreHost(host: string, options: HostRestoreOptions): Pr
     wait.retry(() => withAgent(options, use));
   const isOpen = await ask(async (client) => {
     if (!options.dryRun) await requireCurrentLog(client);
+    const member = await fetchClusterMember(client, host);
     // Draining and restoring every host in turn must not put VMs on a witness.
-    if (!options.endWitness && (await isWitness(client, host))) return false;
-    if (!options.dryRun) await client.setDrained(host, false);
+    if (!options.endWitness && member?.isWitness) return false;
+    if (options.dryRun) return true;
+    if (options.return && member?.isDrained) requireBack(member);
+    await client.setDrained(host, false);
     return true;
   });
   if (!isOpen) {
@@ -123,8 +127,12 @@ async function requireCurrentLog(client: AdminClient): Promise<void> {
   throw new DwcpError('ERR_DWCP_NO_QUORUM', `"${node}" cannot open a host: ${why}`);
 }
 
-async function isWitness(client: AdminClient, host: string): Promise<boolean> {
-  return (await fetchClusterMember(client, host))?.isWitness === true;
+/** While the host stays drained, the status reminds of a restore that was interrupted. */
+function requireBack(member: GroupMember): void {
+  if (!isUnreachable(member) && member.record?.shutdown === undefined) return;
+  throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `host "${member.host}" is not back yet`, {
+    hint: 'It stays drained. Repeat the command when it is back, or only open it with --no-return.',
+  });
 }
 
 async function fetchClusterMember(

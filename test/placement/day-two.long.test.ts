@@ -73,6 +73,7 @@ test('a drained host accepts no VM until it is restored, and then its VMs migrat
   const drained = dwcp('c', 'host', 'drain', 'b');
   assert.equal(drained.status, 0, drained.stderr);
   assert.deepEqual(await at('b').guests(), []);
+  assert.match(dwcp('b', 'vm', 'list').stdout, /no VM is on this host.*vm list --all/);
   await assert.rejects(at('a').startVm('plain', 'b'), /is drained/);
   await assert.rejects(
     at('c').migrate('auto', { to: 'b' }, () => {}),
@@ -88,8 +89,12 @@ test("a restore waits for a host that boots, wherever it is asked, and has the d
     const drained = dwcp('c', 'host', 'drain', 'b', '--max-downtime', '900');
     assert.equal(drained.status, 0, drained.stderr);
     await powerOff('b');
+    const member = async () => (await at('a').groupMembers()).find(({ host }) => host === 'b');
+    await until(async () => (await member())?.connected === false, 'a misses b');
     const impatient = dwcp(asked, 'host', 'restore', 'b', '--wait', '1s');
     assert.match(impatient.stderr, /gave up after 1.0 s.*ERR_DWCP_PEER_UNREACHABLE/s);
+    assert.equal((await member())?.isDrained, true, 'a host that is off stays drained');
+    assert.match(dwcp('a', 'status').stdout, /b is drained; open it again/);
     const args = argsFor(asked, ['host', 'restore', 'b']);
     const restore = spawn(process.execPath, args, { env: ENV, timeout: 120_000 });
     let output = '';
