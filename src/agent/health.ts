@@ -107,7 +107,7 @@ function describeHostShutdown({
   const what = record.shutdown === 'rebooting' ? 'a reboot' : 'a shutdown';
   if (shutdownWaitMs === undefined) return [`${host} announced ${what}, but has not come back`];
   const seconds = Math.ceil(shutdownWaitMs / 1000);
-  return [`${host} announced ${what}; it is not fenced for another ${seconds} s`];
+  return [`${host} announced ${what}, and is expected back within ${seconds} s`];
 }
 
 function describeDrainedHost({ host, vms, isDrained }: GroupMember): readonly string[] {

@@ -27,6 +27,6 @@ export function survivalWarnings(node: DwcpNode): readonly string[] {
   }
   return [...vmsByRisk].slice(0, RISKS_SHOWN_MAX).map(([risk, [vm, ...others]]) => {
     const more = others.length === 0 ? '' : ` and ${others.length} more`;
-    return `${vm}${more} would not fail over, because ${risk}`;
+    return `if ${more ? 'their' : 'its'} host failed now, ${vm}${more} would not fail over, because ${risk}`;
   });
 }

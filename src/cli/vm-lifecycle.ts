@@ -67,7 +67,7 @@ function addDefineCommand(parent: Command): void {
     parent,
     'define <vm> [qemu-arguments...]',
     "store a VM's QEMU arguments in the cluster, so that it can be started by name",
-    'dwcp vm define vm1 --shared-disk /san/vm1 --config agent.yaml -- -m 2G -display none -drive file=/san/vm1,format=raw',
+    'dwcp vm define vm1 --shared-disk /san/vm1 -- -m 2G -display none -drive file=/san/vm1,format=raw',
   )
     .option(
       '--shared-disk <path...>',
@@ -122,12 +122,7 @@ function vmSpecOf(args: readonly string[], options: DefineOptions): VmSpec {
 
 function addUndefineCommand(parent: Command): void {
   const description = 'remove the definition of a VM; a running VM keeps running';
-  const command = addCommand(
-    parent,
-    'undefine <vm>',
-    description,
-    'dwcp vm undefine vm1 --config agent.yaml',
-  );
+  const command = addCommand(parent, 'undefine <vm>', description, 'dwcp vm undefine vm1');
   addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
     await withAgent(options, (client) => client.defineVm(vm, null));
     printResult(options, { vm, spec: null }, `${vm} is not defined any more`);
@@ -136,12 +131,7 @@ function addUndefineCommand(parent: Command): void {
 
 function addStartCommand(parent: Command): void {
   const description = 'start a defined VM on the most suitable host';
-  const command = addCommand(
-    parent,
-    'start <vm>',
-    description,
-    'dwcp vm start vm1 --config agent.yaml',
-  );
+  const command = addCommand(parent, 'start <vm>', description, 'dwcp vm start vm1');
   command.option('--on <host>', 'start it on this host, if its placement rules allow');
   command.option(
     '--state-is-lost',
@@ -162,12 +152,7 @@ function addStartCommand(parent: Command): void {
 
 function addStopCommand(parent: Command): void {
   const description = 'shut a VM down with its power button, wherever it runs';
-  const command = addCommand(
-    parent,
-    'stop <vm>',
-    description,
-    'dwcp vm stop vm1 --config agent.yaml',
-  );
+  const command = addCommand(parent, 'stop <vm>', description, 'dwcp vm stop vm1');
   command.option('--force', 'kill its process instead');
   const alreadyOff = new Option(
     '--already-off',
@@ -193,12 +178,7 @@ function addStopCommand(parent: Command): void {
 
 function addResumeCommand(parent: Command): void {
   const description = 'let a paused or sleeping VM continue, wherever it runs';
-  const command = addCommand(
-    parent,
-    'resume <vm>',
-    description,
-    'dwcp vm resume vm1 --config agent.yaml',
-  );
+  const command = addCommand(parent, 'resume <vm>', description, 'dwcp vm resume vm1');
   addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
     const { host } = await withAgent(options, (client) => client.call('resumeVm', { vm }));
     printResult(options, { vm, host }, `${vm} runs on ${host}`);

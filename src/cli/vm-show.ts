@@ -3,7 +3,7 @@
 import type { VmDetails } from '../agent/vm-details.ts';
 import { eventColumns } from '../protocols/events/wording.ts';
 import { printable } from '../util/printable.ts';
-import { shellQuote } from '../util/shell.ts';
+import { shell, shellQuote } from '../util/shell.ts';
 import { formatBytes } from '../util/units.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { EVENT_HEADER, eventRow } from './event-display.ts';
@@ -76,9 +76,10 @@ function reasonsOf({ state, host, waitsFor, problems = [], events }: VmDetails):
   return [[by ? `${what} by ${by}` : what, why].filter(Boolean).join(': ')];
 }
 
-function definitionLines({ definition }: VmDetails): readonly string[] {
+function definitionLines({ name, definition }: VmDetails): readonly string[] {
   if (definition === null) return ['the cluster has no definition of this VM'];
-  if (definition.kind === 'libvirt') return definition.xml.trimEnd().split('\n');
+  if (definition.kind === 'libvirt')
+    return [`its XML: ${shell`dwcp vm show ${name} --json`} | jq -r .definition.xml`];
   if (definition.kind === 'memory') return [];
   // One option a line.
   const words = definition.args.map(

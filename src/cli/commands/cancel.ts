@@ -7,7 +7,7 @@ export function addCancelCommand(program: Command): void {
     program,
     'cancel <id>',
     'cancel a migration that is not committed yet; the VM stays on its source',
-    'dwcp cancel 7f3a --config agent.yaml',
+    'dwcp cancel 7f3a',
   );
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     await withAgent(options, (client) => client.cancel(id));

@@ -9,7 +9,7 @@ export function addCutoverCommand(program: Command): void {
     program,
     'cutover <id>',
     'switch over a migration or an evacuation that was started with --hold',
-    'dwcp cutover 7f3a --config agent.yaml',
+    'dwcp cutover 7f3a',
   );
   addConnectionOptions(command).action((id: string, options: ConnectionOptions) =>
     withAgent(options, async (client) => {

@@ -25,14 +25,9 @@ export function addEvidenceCommands(program: Command): void {
   const evidence = program
     .command('evidence')
     .description('inspect signed proof that a host lied to a PBFT cluster')
-    .addHelpText('after', '\nExample:\n  dwcp evidence list --config agent.yaml');
+    .addHelpText('after', '\nExample:\n  dwcp evidence list');
   addDataDirectoryOptions(
-    addCommand(
-      evidence,
-      'list',
-      'list the evidence stored on this host',
-      'dwcp evidence list --config agent.yaml',
-    ),
+    addCommand(evidence, 'list', 'list the evidence stored on this host', 'dwcp evidence list'),
   ).action(async (options: DataDirectoryOptions) => {
     const { parseEvidence } = await import('../../actors/pbft/evidence.ts');
     const list = (await readEvidenceRecords(options)).map(({ name, text }) => {
@@ -52,7 +47,7 @@ export function addEvidenceCommands(program: Command): void {
       evidence,
       'show <name>',
       'print one piece of evidence as JSON',
-      'dwcp evidence show host-c.two-proposals --config agent.yaml > proof.json',
+      'dwcp evidence show host-c.two-proposals > proof.json',
     ),
   ).action(async (name: string, options: DataDirectoryOptions) => {
     const evidenceRecord = (await readEvidenceRecords(options)).find(

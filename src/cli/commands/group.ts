@@ -22,7 +22,7 @@ export function addGroupCommands(program: Command): void {
     .command('group')
     .alias('cluster')
     .description('manage the voters and the consensus protocol of the cluster');
-  group.addHelpText('after', '\nExample:\n  dwcp group list --config agent.yaml');
+  group.addHelpText('after', '\nExample:\n  dwcp group list');
   addListCommand(group);
   addMembershipCommands(group);
   addRecoverCommand(group);
@@ -35,7 +35,7 @@ function addListCommand(group: Command): void {
     group,
     'list',
     'list the hosts of the cluster, and which of them vote',
-    'dwcp group list --config agent.yaml',
+    'dwcp group list',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const members = await withAgent(options, (client) => client.groupMembers());
@@ -48,7 +48,7 @@ function addMembershipCommands(group: Command): void {
     group,
     'add <host>',
     'make a host that has joined a voter',
-    'dwcp group add host-d --config agent.yaml',
+    'dwcp group add host-d',
   );
   add.option('--witness', 'it only votes, and takes no VMs');
   addConnectionOptions(add).action(
@@ -64,7 +64,7 @@ function addMembershipCommands(group: Command): void {
     group,
     'remove <host>',
     'remove a host from the cluster; evacuate it first',
-    'dwcp group remove host-c --config agent.yaml',
+    'dwcp group remove host-c',
   ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
   addConnectionOptions(remove).action((host: string, options: MemberRemovalOptions) =>
     applyGroupChange(options, {
@@ -77,7 +77,7 @@ function addMembershipCommands(group: Command): void {
     group,
     'replace <old> <new>',
     'make the new host a voter and remove the old one',
-    'dwcp group replace host-c host-d --config agent.yaml',
+    'dwcp group replace host-c host-d',
   ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
   addConnectionOptions(replace).action(
     (host: string, replacement: string, options: MemberRemovalOptions) =>
@@ -95,7 +95,7 @@ function addConsensusCommands(group: Command): void {
     group,
     'consensus',
     'show the consensus protocol, or change it while VMs run',
-    'dwcp group consensus pbft --why "a partner joins" --config agent.yaml',
+    'dwcp group consensus pbft --why "a partner joins"',
   )
     .addArgument(
       new Argument('[engine]', 'raft trusts every host; pbft tolerates hosts that lie').choices([
@@ -115,7 +115,7 @@ function addConsensusCommands(group: Command): void {
     group,
     'withdraw',
     "PBFT: withdraw this host's consent to a pending change",
-    'dwcp group withdraw --config agent.yaml',
+    'dwcp group withdraw',
   );
   addConnectionOptions(withdraw).action((options: ConnectionOptions) =>
     changeAndShowConsensus(options, { type: 'withdraw' }),
@@ -127,7 +127,7 @@ function addVouchCommand(group: Command): void {
     group,
     'vouch <vm>',
     'PBFT: allow another host to claim a VM whose owner is dead',
-    'dwcp group vouch vm1 --for host-b --host-is-fenced --config agent.yaml',
+    'dwcp group vouch vm1 --for host-b --host-is-fenced',
   )
     .requiredOption('--for <host>', 'the host that will claim the VM')
     .requiredOption('--host-is-fenced', 'confirm that the owner is powered off');

@@ -30,16 +30,21 @@ const HOST_TABLE_HEADER = [
   'LABELS',
 ];
 
+const COLUMNS_HELP = `
+HEALTH is "dead" for a host that "dwcp status" calls unreachable or shut down.
+LOAD is the load average of a minute, and the number of processors.
+AGE is the time since the host reported these figures.`;
+
 export function addHostCommands(program: Command): void {
   const host = program
     .command('host')
     .description('list, drain and restore hosts; join or leave a cluster');
-  host.addHelpText('after', '\nExample:\n  dwcp host join 10.0.0.1:7000 --config agent.yaml');
+  host.addHelpText('after', '\nExample:\n  dwcp host join 10.0.0.1:7000');
   const join = addCommand(
     host,
     'join <address>',
     'join the cluster of the host at this address; needs group.join in the configuration',
-    'dwcp host join 10.0.0.1:7000 --config agent.yaml',
+    'dwcp host join 10.0.0.1:7000',
   );
   addConnectionOptions(join).action(async (text: string, options: ConnectionOptions) => {
     const memberAddress = await parseAddress('the address', text);
@@ -50,7 +55,7 @@ export function addHostCommands(program: Command): void {
     host,
     'leave',
     'remove this host from its cluster; evacuate it first',
-    'dwcp host leave --config agent.yaml',
+    'dwcp host leave',
   );
   addConnectionOptions(leave).action(async (options: ConnectionOptions) => {
     const { node } = await withAgent(options, async (client) => {
@@ -75,8 +80,8 @@ export function addHostCommands(program: Command): void {
     host,
     'list',
     'list the hosts with their health, free memory, load and labels',
-    'dwcp host list --config agent.yaml',
-  );
+    'dwcp host list',
+  ).addHelpText('after', COLUMNS_HELP);
   addConnectionOptions(list).action(async (options: ConnectionOptions) => {
     const members = await withAgent(options, (client) => client.groupMembers());
     printResult(options, members, formatTable(HOST_TABLE_HEADER, members.map(hostRow)));

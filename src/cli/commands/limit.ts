@@ -17,7 +17,7 @@ export function addLimitCommand(program: Command): void {
     program,
     'limit [id]',
     'change the bandwidth limit of a running migration or of a link',
-    'dwcp limit 7f3a --max-bandwidth 200MiB/s --config agent.yaml\n  dwcp limit --peer host-b --max-bandwidth 1Gbit/s --config agent.yaml',
+    'dwcp limit 7f3a --max-bandwidth 200MiB/s\n  dwcp limit --peer host-b --max-bandwidth 1Gbit/s',
   )
     .requiredOption('--max-bandwidth <rate>', 'such as 200MiB/s; 0 removes the limit')
     .option('--peer <node>', 'limit all traffic to this host instead of one migration');

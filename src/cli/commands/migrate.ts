@@ -18,7 +18,7 @@ export function addMigrateCommand(program: Command): void {
     program,
     'migrate <vm>',
     'migrate a running or stopped VM to another host',
-    'dwcp migrate vm1 --to host-b --max-bandwidth 1Gbit/s --config agent.yaml',
+    'dwcp migrate vm1 --to host-b --max-bandwidth 1Gbit/s',
   );
   addConnectionOptions(addMigrateFlags(command));
   command.action(async (vm: string, options: MigrateCommandOptions) => {
@@ -100,7 +100,7 @@ function describeDisk({ name, usedBytes, file, wireBytes, verified }: MovedDisk)
 function describeMissedLimit({ missedDowntimeLimitMs }: MigrationReceipt): readonly string[] {
   if (missedDowntimeLimitMs === undefined) return [];
   return [
-    `the downtime exceeded the limit of ${missedDowntimeLimitMs} ms: the final copy or the switchover was slower than predicted, as on an overloaded host`,
+    `the downtime exceeded the limit of ${missedDowntimeLimitMs} ms (the default, unless --max-downtime set it): the final copy or the switchover was slower than predicted, as on an overloaded host`,
   ];
 }
 

@@ -11,7 +11,7 @@ export function addMigrationsCommand(program: Command): void {
     program,
     'migrations',
     'list the queued, running and finished migrations of this host',
-    'dwcp migrations --config agent.yaml',
+    'dwcp migrations',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const migrations = await withAgent(options, (client) => client.migrations());

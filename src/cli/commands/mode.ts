@@ -15,7 +15,7 @@ export function addModeCommand(program: Command): void {
     program,
     'mode <peer>',
     'pin the tuning mode of the link to a host, or make it automatic; persists across restarts',
-    'dwcp mode host-b --force internet --config agent.yaml\n  dwcp mode host-b --auto --config agent.yaml',
+    'dwcp mode host-b --force internet\n  dwcp mode host-b --auto',
   )
     .option('--force <mode>', LINK_MODES.join(', '))
     .option('--auto', 'choose the mode from measured latency and bandwidth');

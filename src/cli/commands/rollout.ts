@@ -33,9 +33,9 @@ export function addRolloutCommands(program: Command): void {
   const rollout = program
     .command('rollout')
     .description('enable a feature flag host by host, and roll back if migrations get worse')
-    .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3 --config agent.yaml');
+    .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3');
   const addSubcommand = (name: string, help: string, argument = '<flag>'): Command => {
-    const example = shell`dwcp rollout ${name} encoding-v3 --config agent.yaml`;
+    const example = shell`dwcp rollout ${name} encoding-v3`;
     const flag = new Argument(argument, 'the feature flag').choices(FEATURE_FLAGS);
     return addConnectionOptions(addCommand(rollout, name, help, example).addArgument(flag));
   };

@@ -7,7 +7,7 @@ export function addStatusCommand(program: Command): void {
     program,
     'status',
     'show whether the cluster is healthy, and its hosts, VMs, failover and migrations',
-    'dwcp status --config agent.yaml',
+    'dwcp status',
   ).option('--check', 'print only what is wrong, and exit with 1 if anything is broken');
   addConnectionOptions(command).action((options: ConnectionOptions & { check?: true }) =>
     options.check ? printHealthCheck(options) : printStatus(options),

@@ -8,7 +8,7 @@ export function addUiCommand(program: Command): void {
     program,
     'ui',
     'print a login link to the web UI, valid once and for one minute',
-    'dwcp ui --config agent.yaml',
+    'dwcp ui',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const { url } = await withAgent(options, (client) => client.call('openPage', {}));

@@ -29,7 +29,7 @@ interface ListOptions extends ConnectionOptions {
 
 export function addVmCommands(program: Command): void {
   const vm = program.command('vm').description('define, start, stop, adopt and list VMs');
-  vm.addHelpText('after', '\nExample:\n  dwcp vm list --config agent.yaml');
+  vm.addHelpText('after', '\nExample:\n  dwcp vm list');
   addListCommand(vm);
   addShowCommand(vm);
   addLifecycleCommands(vm);
@@ -47,7 +47,7 @@ function addListCommand(vm: Command): void {
     vm,
     'list',
     "list the VMs on this host, and every host's unmanaged libvirt domains",
-    'dwcp vm list --config agent.yaml',
+    'dwcp vm list',
   )
     .option('--defined', 'list all VM definitions of the cluster instead')
     .addOption(
@@ -114,6 +114,7 @@ function addListCommand(vm: Command): void {
       .filter(({ vm }) => guests.some(({ name }) => name === vm))
       .map(({ text }) => text);
     const notes = [...problemLines, ...describeSlowDataPaths(guests)];
+    if (guests.length === 0) notes.push('no VM is on this host; for all hosts: dwcp vm list --all');
     const table = [formatTable(header, rows), ...notes, ...unmanagedLines].join('\n');
     printResult(options, document, withMigrationErrors(table, undecidedMigrations));
   });
@@ -123,7 +124,7 @@ function addShowCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'show <vm>',
-    "show a VM's state, host, disks, networks, last events and definition, on any host",
+    "show a VM's state, host, disks, networks and last events, on any host",
     'dwcp vm show web',
   );
   addConnectionOptions(command).action(async (name: string, options: ConnectionOptions) => {
@@ -137,7 +138,7 @@ function addReleaseCommand(vm: Command): void {
     vm,
     'release <vm>',
     'stop managing a QEMU or a libvirt domain, and leave it running',
-    'dwcp vm release vm1 --config agent.yaml',
+    'dwcp vm release vm1',
   );
   addConnectionOptions(command).action(async (name: string, options: ConnectionOptions) => {
     const pid = await withAgent(options, async (client) => {
@@ -156,7 +157,7 @@ function addClaimCommand(vm: Command): void {
     vm,
     'claim <vm>',
     'make this host the owner of a VM whose host is powered off',
-    'dwcp vm claim vm1 --host-is-fenced --config agent.yaml',
+    'dwcp vm claim vm1 --host-is-fenced',
   )
     .option(
       '--host-is-fenced',
@@ -202,7 +203,7 @@ function addResolveCommand(vm: Command): void {
     vm,
     'resolve <vm>',
     'decide about a VM that arrived different',
-    'dwcp vm resolve vm1 --discard-copy --config agent.yaml',
+    'dwcp vm resolve vm1 --discard-copy',
   )
     .option('--resume', 'on its destination: accept the difference, and let the VM run')
     .option('--discard-copy', 'on its source: destroy the frozen copy that was kept for rescue');

@@ -110,11 +110,11 @@ function probeRdma(host: DoctorHost): Finding {
     return warningFinding(name, value, 'ip address add ADDRESS/PREFIX dev INTERFACE');
   }
   if (installCommand !== null)
-    return missingFinding(name, `none; TCP is used. ${why}`, installCommand);
+    return missingFinding(name, `optional, and there is none; TCP is used. ${why}`, installCommand);
   const hasModules = host.listDirectory(`/lib/modules/${host.kernelRelease}`).length > 0;
   return missingFinding(
     name,
-    'none; TCP is used',
+    'optional, and there is none; TCP is used',
     hasModules
       ? 'apt-get install rdma-core && modprobe rdma_rxe && rdma link add rxe0 type rxe netdev eth0'
       : 'This kernel has no modules to load; boot one that has CONFIG_INFINIBAND.',
@@ -143,7 +143,7 @@ function probeIperf(host: DoctorHost): Finding {
     ? okFinding('iperf3', stdout.split('\n')[0] ?? stdout)
     : missingFinding(
         'iperf3',
-        'not installed; only benchmarks need it',
+        'optional, and not installed; only benchmarks need it',
         'apt-get install -y iperf3',
       );
 }

@@ -38,7 +38,7 @@ function probeTmpfs(host: DoctorHost): readonly Finding[] {
       probeTmpfsPermissions(host, path),
     ];
   }
-  const mountCommand = `sh ${shellQuote(tmpfsMountScriptPath(servicePaths(DEFAULT_CONFIG_FILE).program))}`;
+  const mountCommand = `sh ${shellQuote(tmpfsMountScriptPath(servicePaths(DEFAULT_CONFIG_FILE).program))}  # after init or join, the service runs this by itself`;
   const domainsUsingTmpfs = host
     .listDirectory(path)
     .filter((each) => host.listDirectory(`${path}/${each}`).length > 0);

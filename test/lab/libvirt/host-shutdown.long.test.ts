@@ -83,7 +83,7 @@ test('every kind of VM shuts down cleanly before its host, and a host that annou
 
     await Promise.all([a.shutDown('reboot'), statusShows(b, /a is shutting down/)]);
     await assertLedgers(b, { defined: [1, 1], paused: [1, 1], adopted: [1, 1], unmanaged: [1, 1] });
-    await statusShows(b, /a announced a reboot; it is not fenced for another 5[0-7]\d s/);
+    await statusShows(b, /a announced a reboot, and is expected back within 5[0-7]\d s/);
     await a.powerOn();
     await lab.settled();
     await keepsWriting(a, imageOf('defined'));

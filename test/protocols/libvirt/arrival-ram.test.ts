@@ -63,7 +63,7 @@ const NEITHER_GAINS_NOR_KEEPS: readonly (readonly [Case, RegExp])[] = [
 
 test('a domain that would lose its huge pages gets shared RAM only on request, and then keeps it', () => {
   const host = { hasTransparentHugePages: true };
-  assert.match(outcome(host), /lose its huge pages.*--shared-ram/);
+  assert.match(outcome(host), /keeps its huge pages.*--shared-ram/);
   assert.equal(outcome({ ...host, gainsSharedRam: true }), 'gains');
   assert.equal(outcome({ ...host, sharedRamSetting: true }), 'gains');
   assert.equal(outcome({ ...host, ...GAINED }), 'keeps');

@@ -8,12 +8,7 @@ import { describeRules } from '../../vm-rules.ts';
 
 export function addExplainCommand(program: Command): void {
   const description = 'show which hosts can run a VM, and which rule excludes the others';
-  const command = addCommand(
-    program,
-    'explain <vm>',
-    description,
-    'dwcp explain vm1 --config agent.yaml',
-  );
+  const command = addCommand(program, 'explain <vm>', description, 'dwcp explain vm1');
   addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
     const { hosts, rules } = await withAgent(options, async (client) => ({
       hosts: await client.explain(vm),

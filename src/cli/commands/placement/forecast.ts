@@ -8,7 +8,7 @@ import { addCommand, formatTable, printResult } from '../../output.ts';
 
 export function addForecastCommand(program: Command): void {
   const description = 'show the expected throughput of each link over the next 30 s';
-  const example = 'dwcp forecast host-b --config agent.yaml';
+  const example = 'dwcp forecast host-b';
   const command = addCommand(program, 'forecast [peer]', description, example);
   addConnectionOptions(command).action(
     async (peer: string | undefined, options: ConnectionOptions) => {

@@ -34,7 +34,7 @@ export function addPlanGoalCommands(program: Command): void {
     program,
     'evacuate <host>',
     'migrate all VMs off a host; the plan continues if the command is interrupted',
-    'dwcp evacuate host-b --by 18:00 --dry-run --config agent.yaml',
+    'dwcp evacuate host-b --by 18:00 --dry-run',
   ).option(
     '--by <time>',
     'start only if every migration is expected to end by then: 18:00, 45min, a date',
@@ -49,7 +49,7 @@ export function addPlanGoalCommands(program: Command): void {
     program,
     'place <vm>',
     'migrate a VM to the most suitable host, unless it is already there',
-    'dwcp place vm1 --dry-run --config agent.yaml',
+    'dwcp place vm1 --dry-run',
   );
   place.action((subject: string, options: PlanGoalOptions) =>
     showAndRunPlan({ type: 'place', subject }, options),
@@ -58,7 +58,7 @@ export function addPlanGoalCommands(program: Command): void {
     program,
     'rebalance',
     'even out memory use by migrating VMs off the fullest hosts',
-    'dwcp rebalance --dry-run --config agent.yaml',
+    'dwcp rebalance --dry-run',
   );
   rebalance.action((options: PlanGoalOptions) =>
     showAndRunPlan({ type: 'rebalance', subject: '' }, options),

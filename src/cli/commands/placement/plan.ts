@@ -15,7 +15,7 @@ export function addPlanCommands(program: Command): void {
   const plan = program
     .command('plan')
     .description('list, run or stop the plans made by evacuate, place and rebalance');
-  plan.addHelpText('after', '\nExample:\n  dwcp plan list --config agent.yaml');
+  plan.addHelpText('after', '\nExample:\n  dwcp plan list');
   addListCommand(plan);
   addRunCommand(plan);
   addStopCommand(plan);
@@ -23,7 +23,7 @@ export function addPlanCommands(program: Command): void {
 
 export function addMovesCommand(program: Command): void {
   const description = 'list recent migrations of the whole cluster, and who started them';
-  const command = addCommand(program, 'moves', description, 'dwcp moves --config agent.yaml');
+  const command = addCommand(program, 'moves', description, 'dwcp moves');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const { moves: migrations, silent } = await withAgent(options, (client) => client.moves());
     const header = ['VM', 'HOSTS', 'STATE', 'REQUESTED', 'BY', 'PLAN', 'MIGRATION'];
@@ -46,7 +46,7 @@ function migrationRow(migration: GroupMove): readonly string[] {
 
 function addListCommand(parent: Command): void {
   const description = 'list the running and finished plans of this host';
-  const command = addCommand(parent, 'list', description, 'dwcp plan list --config agent.yaml');
+  const command = addCommand(parent, 'list', description, 'dwcp plan list');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const plans = await withAgent(options, (client) => client.plans());
     const header = ['ID', 'GOAL', 'STATE', 'MIGRATED', 'OPERATOR'];
@@ -72,12 +72,7 @@ function planRow({ id, goal, state, moves: migrations, operator }: Plan): readon
 
 function addRunCommand(parent: Command): void {
   const description = 'run a plan that --dry-run showed';
-  const command = addCommand(
-    parent,
-    'run <id>',
-    description,
-    'dwcp plan run 7f3a --config agent.yaml',
-  );
+  const command = addCommand(parent, 'run <id>', description, 'dwcp plan run 7f3a');
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     await withAgent(options, (client) => runAndFollowPlan(client, options, id));
   });
@@ -86,12 +81,7 @@ function addRunCommand(parent: Command): void {
 function addStopCommand(parent: Command): void {
   const description =
     'start no more migrations of a plan; running ones continue, and held ones are cancelled';
-  const command = addCommand(
-    parent,
-    'stop <id>',
-    description,
-    'dwcp plan stop 7f3a --config agent.yaml',
-  );
+  const command = addCommand(parent, 'stop <id>', description, 'dwcp plan stop 7f3a');
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     const plan = await withAgent(options, (client) => client.stopPlan(id));
     const runningCount = plan.moves.filter(({ state }) => state === 'moving').length;

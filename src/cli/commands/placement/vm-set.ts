@@ -10,7 +10,7 @@ export function addSetCommand(vm: Command): void {
     vm,
     'set <vm>',
     'show or set the placement rules of a VM, which plans, starts and migrations obey',
-    'dwcp vm set vm1 --require region=de,fr --apart web@rack --config agent.yaml',
+    'dwcp vm set vm1 --require region=de,fr --apart web@rack',
   )
     .option(
       '--require <label=values...>',

@@ -91,7 +91,7 @@ function reasonNotToAddSharedRam(facts: ArrivalRamFacts): string | null {
   // libvirt does not have QEMU align a RAM file, so the kernel cannot map it with huge pages,
   // whatever the tmpfs allocates.
   if (destination.hasTransparentHugePages && destination.sharedRamSetting !== true)
-    return 'it would lose its huge pages, which --shared-ram accepts';
+    return 'by default it keeps its huge pages; --shared-ram trades them for faster migrations';
   if (source.isMerged) return 'KSM is merging its pages, which it cannot do in shared RAM';
   // If dwcp cannot parse the stream, QEMU loads it, and allocates even the pages that are zero.
   return describeSpaceShortage(liveDomain, destination.freeMemoryBytes, "the destination's memory");
