@@ -34,7 +34,8 @@ async function startServer(directory) {
   const identity = await issueNodeIdentity(await createAuthority(), 'a');
   const server = new Server();
   const handlers = Object.keys(adminMethods).map((name) => [name, (_, done) => done(null, ANSWER)]);
-  server.addService(adminMethods, Object.fromEntries(handlers));
+  const listEvents = (_, done) => done(null, { json: '{"events":[]}' });
+  server.addService(adminMethods, { ...Object.fromEntries(handlers), listEvents });
   const credentials = new AdminServerCredentials({ identity, onChange() {} });
   const port = await promisify(server.bindAsync.bind(server))('127.0.0.1:0', credentials);
   const { certFile, keyFile, caFile } = saveNodeIdentity(directory, identity);
