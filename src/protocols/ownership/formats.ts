@@ -39,6 +39,8 @@ export interface DataFormat {
   readonly hasEvents: boolean;
   /** A VM may register and migrate while it stays stopped. */
   readonly movesStoppedVms: boolean;
+  /** A stop says whether its host has a process to end, which a failover then finishes. */
+  readonly finishesStops: boolean;
   /** Any command may depend on a lease of the embedder's elections. */
   readonly hasGuards: boolean;
 }
@@ -60,6 +62,7 @@ export const FORMAT_2: DataFormat = {
   hasHostLeases: false,
   hasEvents: false,
   movesStoppedVms: false,
+  finishesStops: false,
   hasGuards: false,
 };
 
@@ -103,6 +106,7 @@ export const FORMAT_6: DataFormat = {
   hasHostLeases: true,
   hasEvents: true,
   movesStoppedVms: true,
+  finishesStops: true,
   hasGuards: true,
 };
 

@@ -152,9 +152,11 @@ export class OwnershipMachine extends ReplicatedState implements Application {
   }
 
   #applyFormatUpgrade(identity: string): void {
-    const hadHistories = this.format.hasHistories;
+    const before = this.format;
     this.upgrade.apply(identity);
-    if (hadHistories || !this.format.hasHistories) return;
+    if (this.format.finishesStops && !before.finishesStops)
+      this.wantedVmStates.disownStoppedProcesses();
+    if (before.hasHistories || !this.format.hasHistories) return;
     for (const vm of this.list()) this.histories.onOwnerChanged(vm);
   }
 
@@ -242,8 +244,8 @@ export class OwnershipMachine extends ReplicatedState implements Application {
       if (before !== null) this.wantedVmStates.resumeEnd(before);
       return this.histories.evictUnusedHistories();
     }
-    if (command.type === 'claim')
-      this.wantedVmStates.recordClaim(current.vm, current.epoch, command.operator);
+    if (command.type === 'claim' && before !== null)
+      this.wantedVmStates.recordClaim(before, command.operator);
     if (command.type === 'register' && command.staysStopped)
       this.wantedVmStates.suspendEnd(current);
     if (command.type === 'commit' && before !== null && this.#hasStayedStopped(before))

@@ -52,7 +52,7 @@ export class ReplicatedState {
   readonly hostLeases: HostLeases = new HostLeases((vm) => this.get(vm));
   readonly upgrade: FormatUpgrade;
   readonly histories: VmHistories;
-  readonly wantedVmStates: WantedVmStates = new WantedVmStates();
+  readonly wantedVmStates: WantedVmStates = new WantedVmStates(() => this.format);
   readonly vms: VmTable = new VmTable();
   readonly agentStarts: AgentStarts;
   readonly events: EventTable = new EventTable();

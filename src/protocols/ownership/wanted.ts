@@ -13,6 +13,7 @@ import {
   type RunStatusCommand,
 } from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
+import type { DataFormat } from './formats.ts';
 import { isFailoverOperator } from './host-leases.ts';
 
 export function isRunEndingKind(value: unknown): value is RunEnding {
@@ -27,6 +28,14 @@ export function supersedesRunEnd(end: RunEnd, recordedEnd: RunEnd | null): boole
   );
 }
 
+/** Whether the process that was asked to stop has since been released, or has migrated out of dwcp. */
+export function disownsProcess(end: RunEnd, recordedEnd: RunEnd | null): boolean {
+  const isSameStop = recordedEnd?.ending === 'stopped' && recordedEnd.epoch === end.epoch;
+  return (
+    isSameStop && recordedEnd.bootId !== null && end.ending === 'stopped' && end.bootId === null
+  );
+}
+
 /** False if the VM has run since, or another host has taken it. A stop counts from any host. */
 export function isRunEndCurrent(end: RunEnd, history: VmHistory | null): boolean {
   if (history === null || end.epoch > history.lastEpoch || hasRunSince(end, history.ranEpoch))
@@ -38,13 +47,16 @@ function hasRunSince({ epoch, ending }: RunEnd, ranEpoch: number): boolean {
   return ending === 'fenced' ? ranEpoch >= epoch : ranEpoch > epoch;
 }
 
-type Format = { readonly movesStoppedVms: boolean };
-
 export class WantedVmStates {
+  readonly #format: () => DataFormat;
   #runEndByVm = new Map<string, RunEnd>();
   #startObstacleByVm = new Map<string, string>();
   /** How the VMs that count as stopped only for their migration have really ended. */
   #suspendedEndByVm = new Map<string, RunEnd | null>();
+
+  constructor(format: () => DataFormat) {
+    this.#format = format;
+  }
 
   /** The defined VMs that have ended, and have not run since. */
   get runEndByVm(): ReadonlyMap<string, RunEnd> {
@@ -71,7 +83,9 @@ export class WantedVmStates {
     }
     if (!isRunEndCurrent(command, history)) return 'otherEpoch';
     const ends = this.#suspendedEndByVm.has(vm) ? this.#suspendedEndByVm : this.#runEndByVm;
-    if (!supersedesRunEnd(command, ends.get(vm) ?? null)) return null;
+    const earlier = ends.get(vm) ?? null;
+    const isDisowned = this.#format().finishesStops && disownsProcess(command, earlier);
+    if (!isDisowned && !supersedesRunEnd(command, earlier)) return null;
     const { epoch, ending, bootId } = command;
     ends.set(vm, { host, epoch, ending, bootId });
     this.#startObstacleByVm.delete(vm);
@@ -104,12 +118,22 @@ export class WantedVmStates {
     if (end !== null) this.#runEndByVm.set(vm, { ...end, epoch });
   }
 
-  /** Whoever claims a VM decides whether it starts, but a failover yields to a stop that came first. */
-  recordClaim(vm: string, epoch: number, operator: string): void {
+  /**
+   * Takes the entry from before the claim. Whoever claims a VM decides whether it starts, but a
+   * failover yields to a stop that came first.
+   */
+  recordClaim({ vm, epoch, by }: VmOwnership, operator: string): void {
     const end = this.#runEndByVm.get(vm);
     this.forget(vm);
-    const isStopped = end?.ending === 'stopped' && end.epoch === epoch - 1;
-    if (isStopped && isFailoverOperator(operator)) this.#runEndByVm.set(vm, end);
+    if (end?.ending !== 'stopped' || !isFailoverOperator(operator)) return;
+    const hadYielded = this.#format().finishesStops && by.type === 'claimed';
+    if (end.epoch === epoch || hadYielded) this.#runEndByVm.set(vm, end);
+  }
+
+  /** Earlier formats logged a release like the stop of a process. */
+  disownStoppedProcesses(): void {
+    for (const [vm, end] of this.#runEndByVm)
+      if (end.ending === 'stopped') this.#runEndByVm.set(vm, { ...end, bootId: null });
   }
 
   forget(vm: string): void {
@@ -118,7 +142,7 @@ export class WantedVmStates {
     this.#startObstacleByVm.delete(vm);
   }
 
-  write(writer: ByteWriter, { movesStoppedVms }: Format): void {
+  write(writer: ByteWriter, { movesStoppedVms }: DataFormat): void {
     writer.list([...this.#runEndByVm], ([vm, end]) => writeRunEnd(writer.name(vm), end));
     writer.list([...this.#startObstacleByVm], ([vm, obstacle]) => writer.name(vm).text(obstacle));
     if (!movesStoppedVms) return;
@@ -128,7 +152,7 @@ export class WantedVmStates {
   }
 
   /** `reader` is null for a snapshot of an earlier format. */
-  read(reader: ByteReader | null, { movesStoppedVms }: Format): void {
+  read(reader: ByteReader | null, { movesStoppedVms }: DataFormat): void {
     this.#runEndByVm = new Map(reader?.list(() => [reader.name(), readRunEnd(reader)]));
     this.#startObstacleByVm = new Map(reader?.list(() => [reader.name(), reader.name()]));
     this.#suspendedEndByVm = new Map(

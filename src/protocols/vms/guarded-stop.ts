@@ -49,7 +49,7 @@ export class GuardedStop extends Procedure<Phase, void> {
   }
 
   /**
-   * A run that is marked as stopped no longer fails over. So if the stop may be refused, or there is
+   * A run that is marked as stopped never boots again. So if the stop may be refused, or there is
    * nothing to mark, an empty entry carries the lease.
    */
   #intent(): OwnershipCommand {

@@ -40,7 +40,7 @@ const BUGS: Record<string, Bug> = {
     log.histories.onOwnerChanged = () => {};
   },
   'a-stop-outranks-a-failover': ({ log }) => {
-    log.wantedVmStates.recordClaim = (vm) => log.wantedVmStates.forget(vm);
+    log.wantedVmStates.recordClaim = ({ vm }) => log.wantedVmStates.forget(vm);
   },
   'an-end-belongs-to-its-run': ({ log }) => {
     log.wantedVmStates.recordRun = () => {};

@@ -6,7 +6,11 @@
 import type { EventNote } from '../../../ports/events.ts';
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import { isRunEndingKind, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
+import {
+  disownsProcess,
+  isRunEndingKind,
+  supersedesRunEnd,
+} from '../../../protocols/ownership/wanted.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 import { eventNoteSchema } from '../../events/schemas.ts';
@@ -50,7 +54,8 @@ export class VmEndReports {
           host: this.#host,
           epoch,
           ending,
-          bootId,
+          // A stop that 0.3.0 stored has no note, and may have been a release.
+          bootId: ending === 'stopped' && stored.event === undefined ? null : bootId,
           event: eventNoteSchema.safeParse(stored.event).data ?? {},
         });
       }
@@ -86,7 +91,8 @@ export class VmEndReports {
   }
 
   #store(vm: string, end: EndReport, done: Completion<void>): void {
-    if (!supersedesRunEnd(end, this.#unloggedEndByVm.get(vm) ?? null))
+    const pendingEnd = this.#unloggedEndByVm.get(vm) ?? null;
+    if (!supersedesRunEnd(end, pendingEnd) && !disownsProcess(end, pendingEnd))
       return done(succeeded(undefined));
     this.#unloggedEndByVm.set(vm, end);
     this.#storage.put(

@@ -44,8 +44,9 @@ export function isStopping(vm: string, { log }: HostKnowledge): boolean {
  * off, also counts as stopped, but its owner has no process of it.
  */
 export function isStopUnfinished(vm: string, knowledge: HostKnowledge): boolean {
-  const end = knowledge.log().wantedVmStates.runEndByVm.get(vm);
-  return isStopping(vm, knowledge) && end?.bootId !== null;
+  const { format, wantedVmStates } = knowledge.log();
+  const hadProcess = wantedVmStates.runEndByVm.get(vm)?.bootId !== null;
+  return format.finishesStops && hadProcess && isStopping(vm, knowledge);
 }
 
 /**
