@@ -41,6 +41,15 @@ export function requiredStateOf(spec: DomainSpec, history: VmHistory | null): re
   return (hasRunSince ? domainContentsOf(spec) : spec)?.firmwareState ?? [];
 }
 
+/**
+ * The state that counts as there without a look, so that a look after its loss does not forget it. A
+ * migration is a run too, but does not create the TPM that an edit has added for the next start.
+ */
+export function knownStateOf(spec: DomainSpec, history: VmHistory | null): readonly string[] {
+  const wasBooted = history?.migratedFrom === null && history.ranEpoch === history.lastEpoch;
+  return (wasBooted ? undefined : spec.firmwareState) ?? requiredStateOf(spec, history);
+}
+
 function parseDomainContents({ xml, uuid, sharedDisks }: DomainSpec): DomainContents | null {
   const root = attempt(() => parseXml(xml));
   if (!root.ok) return null;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { requiredStateOf } from '../../../src/actors/definitions/domain-contents.ts';
+import { knownStateOf, requiredStateOf } from '../../../src/actors/definitions/domain-contents.ts';
 import type { DomainOptions, DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
 import type { VmHistory } from '../../../src/ports/ownership/history.ts';
 import {
@@ -235,6 +235,14 @@ test('a domain that has run since the log last heard of it needs all its NVRAM a
   assert.deepEqual(requiredStateOf({ ...spec, firmwareState: [], epoch: 1 }, HISTORY), all);
   assert.deepEqual(requiredStateOf(spec, { ...HISTORY, ranEpoch: 0 }), []);
   assert.deepEqual(requiredStateOf({ ...spec, firmwareState: [], epoch: 2 }, HISTORY), []);
+});
+
+test('the state that a boot has made stays required if it is lost before the first look', () => {
+  const spec = { ...SPEC, xml: xmlOf(TPM), firmwareState: [], epoch: 1 };
+  const booted = { ...HISTORY, migratedFrom: null, lastEpoch: 2, ranEpoch: 2 };
+  assert.deepEqual(knownStateOf(spec, booted), [`/var/lib/libvirt/swtpm/${uuid}`]);
+  assert.deepEqual(knownStateOf(spec, { ...booted, migratedFrom: 'b' }), []);
+  assert.deepEqual(knownStateOf(spec, { ...booted, lastEpoch: 3 }), []);
 });
 
 test('a domain that libvirt lists as active after its QEMU has exited is not registered again', () => {

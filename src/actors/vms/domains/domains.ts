@@ -41,7 +41,11 @@ import {
   validateDomainSpec,
   vmFactsOfSpec,
 } from '../../definitions/definition.ts';
-import { domainContentsOf, requiredStateOf } from '../../definitions/domain-contents.ts';
+import {
+  domainContentsOf,
+  knownStateOf,
+  requiredStateOf,
+} from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
 import { UnmanagedDomainDocuments } from './documents.ts';
 import { HookUuidList } from './hook-list.ts';
@@ -324,18 +328,13 @@ export class HostDomains {
     });
   }
 
-  /** State that the log knows is not looked for, so it stays recorded after it was lost. */
   *#readWithState(libvirt: LocalLibvirt, vm: string): Steps<LocalDomain | null> {
     const { ownership, ports } = this.#dependencies;
     const { findMissingState } = ports;
     const local = yield* call<LocalDomain | null>((done) => libvirt.read(vm, done));
     if (local === null || findMissingState === undefined) return local;
     const logged = this.domainKnowledge.get(vm)?.spec;
-    // A migration is a run too, but does not create the TPM that an edit has added for the next start.
-    const known =
-      logged === undefined
-        ? []
-        : (logged.firmwareState ?? requiredStateOf(logged, ownership.history(vm)));
+    const known = logged === undefined ? [] : knownStateOf(logged, ownership.history(vm));
     const root = attempt(() => parseXml(local.xml));
     const paths = root.ok ? firmwareStateOf(root.value, local.uuid) : known;
     const unknown = paths.filter((path) => !known.includes(path));
