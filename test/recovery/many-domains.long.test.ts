@@ -63,7 +63,11 @@ class Host {
     this.definitions = new Shelf(this.dependencies, DEFINITION_DOCUMENT_KIND);
     this.backups = new Backups(this.dependencies);
     const { definitions } = this;
-    const dependencies = { definitions, ports: {}, ownership: machine };
+    const ownership = {
+      get: (vm: string) => machine.get(vm),
+      history: (vm: string) => machine.histories.get(vm),
+    };
+    const dependencies = { definitions, ports: {}, ownership };
     this.domains = new HostDomains(dependencies as unknown as DomainDependencies);
   }
 

@@ -49,8 +49,9 @@ export const electionCases: readonly EmbedderCase[] = [
 
       leaving.abort();
       assert.equal(one.signal.reason.code, LOST.code);
-      await assert.rejects(notes(a).put('x', '', { ifHeld: one.lease }), LOST);
       assert.equal(await holder(), b.id);
+      // Until the log has the release, the lease still guards the callback's last writes.
+      await assert.rejects(notes(a).put('x', '', { ifHeld: one.lease }), LOST);
       await first.ended;
       const two = second.terms[0] ?? assert.fail('a message came before the term');
       assert.ok(two.lease.token > one.lease.token);

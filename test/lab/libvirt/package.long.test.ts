@@ -177,6 +177,7 @@ async function follow(host: LabHost, advice: string): Promise<void> {
   for (const command of new Set(advice.match(/^ {2}\w.*/gm))) await host.sh(command);
 }
 
+/** The lab itself has written the guard's stand-in. */
 function leftovers(host: LabHost): Promise<string> {
-  return host.sh("find /etc /usr/lib /var/lib -path '*dwcp*' ! -type d");
+  return host.sh("find /etc /usr/lib /var/lib -path '*dwcp*' ! -type d ! -name stand-in.conf");
 }
