@@ -62,6 +62,7 @@ const TEST_TOOLS = [
   { name: 'ip', package: 'iproute2' },
   { name: 'swtpm' },
   { name: 'genisoimage' },
+  { name: 'qemu-img', package: 'qemu-utils' },
   { name: 'libfaketime', present: 'ls /usr/lib/*/faketime/libfaketimeMT.so.1' },
   { name: 'ovmf', present: 'test -e /usr/share/OVMF/OVMF_CODE_4M.fd' },
   { name: 'busybox-static', present: 'test -x /bin/busybox && ! ldd /bin/busybox' },

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { refuseHiddenOpenFiles } from '../../src/hypervisors/qemu/checks/open-files.ts';
+import { runAsNobody } from '../util/nobody.ts';
 
-const NOBODY = 65_534;
+const AGENT = `
+import { refuseHiddenOpenFiles } from '${new URL('../../src/hypervisors/qemu/checks/open-files.js', import.meta.url)}';
+await refuseHiddenOpenFiles('vm', process.ppid).catch(({ message }) => console.log(message));`;
 
 test('a process whose open files the agent may not see is refused', async (t) => {
   if (process.geteuid?.() !== 0) return t.skip('needs root');
   await refuseHiddenOpenFiles('vm', process.ppid);
-  process.seteuid?.(NOBODY);
-  t.after(() => process.seteuid?.(0));
-  await assert.rejects(refuseHiddenOpenFiles('vm', process.ppid), /cannot tell which images/);
+  assert.match(await runAsNobody(AGENT), /cannot tell which images/);
 });

@@ -3,14 +3,13 @@
  * accelerator.
  */
 import assert from 'node:assert/strict';
-import { execFile, execFileSync, spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { promisify } from 'node:util';
 import { acceleratorOf } from '../../../src/hypervisors/vmm/accelerator.ts';
 import { findOtherRamWriter } from '../../../src/hypervisors/vmm/direct/other-writers.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
@@ -18,6 +17,7 @@ import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { processAddon } from '../../../src/native.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { NOBODY, runAsNobody } from '../../util/nobody.ts';
 import { kill } from '../kill.ts';
 import { startRamHolder } from './ram-holder.ts';
 
@@ -106,7 +106,6 @@ test('the accelerator is read from query-accelerators, or from query-kvm if QEMU
   assert.equal(await acceleratorOf(knowing('query-kvm', { enabled: true })), 'kvm');
 });
 
-const NOBODY = 65534;
 const MAPPER = `
 import mmap, os, sys
 file = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
@@ -120,11 +119,6 @@ const AGENT = `
 import { findOtherRamWriter } from '${new URL('../../../src/hypervisors/vmm/direct/other-writers.js', import.meta.url)}';
 const [pid, file] = JSON.parse(process.argv[1]);
 console.log(await findOtherRamWriter({ ask: async () => [] }, pid, [file]));`;
-/** Debian's Node has no `process.setuid`. The capability lets it load a checkout in root's home. */
-const AS_NOBODY = [
-  ...[`--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups'],
-  ...['--inh-caps=+dac_read_search', '--ambient-caps=+dac_read_search', process.execPath],
-];
 const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
 
 test("an unprivileged agent reports that a root process maps, or could map, a VM's RAM file", {
@@ -140,8 +134,7 @@ test("an unprivileged agent reports that a root process maps, or could map, a VM
   chmodSync(directory, 0o777);
   const pid = await map(join(directory, 'ram'), NOBODY);
   const file = { ...(sharedFiles(pid)[0] ?? assert.fail()), id: 'ram', address: 0 };
-  const args = [...AS_NOBODY, '--input-type=module', '-e', AGENT, JSON.stringify([pid, file])];
-  const verdict = async () => (await promisify(execFile)('setpriv', args)).stdout.trim();
+  const verdict = () => runAsNobody(AGENT, JSON.stringify([pid, file]));
 
   assert.match(await verdict(), /could map the file of its RAM "ram".*directory as mem-path/);
   rmSync(join(directory, 'ram'));
