@@ -12,6 +12,8 @@ if (/\.test\.m?js$/.test(process.argv[1] ?? '')) {
   const timer = setInterval(() => {
     if (process.exitCode && runningCount === 0) process.exit();
   }, CLEAN_UP_MS).unref();
+  // The runner sends this at its time limit. A lab catches it, and the next test would go on.
+  process.once('SIGTERM', () => setTimeout(() => process.exit(1), CLEAN_UP_MS));
   beforeEach(() => {
     runningCount += 1;
   });
