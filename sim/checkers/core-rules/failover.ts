@@ -3,7 +3,10 @@
 import { EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
-import { FENCING_FAILED_CODE } from '../../../src/protocols/vms/host-fencer.ts';
+import {
+  FENCING_FAILED_CODE,
+  NO_FENCING_COMMAND_CODE,
+} from '../../../src/protocols/vms/host-fencer.ts';
 import {
   AttestFencing,
   DropHeldCopies,
@@ -46,6 +49,15 @@ const AFTER_CLAIM: Events = {
   'the VM was unregistered': (fixture) => fixture.accepts({ type: 'unregister', ...fixture.run }),
   'the VM was stopped': (fixture) => fixture.end('stopped'),
 };
+
+const DUE = { type: 'due', hosts: [OWNER] } as const;
+
+function triedBy(queue: FailoverQueue): string {
+  return queue
+    .step(DUE)
+    .flatMap((effect) => (effect.type === 'failOver' ? effect.vm : []))
+    .join();
+}
 
 function targetOf({ actions }: ProcedureRun): string | undefined {
   return actions.findLast((action) => action.type === 'ask')?.host;
@@ -104,11 +116,10 @@ export const FAILOVER_RULES: CoreRules = {
         new Takeover(vm, known),
         interfereDuring('fenceOwner', () => {
           fixture.accepts({ type: 'ended', ...fixture.run, ending: 'stopped', bootId });
-          const round = new FailoverQueue(known, () => 'normal').step({
-            type: 'due',
-            hosts: [OWNER],
-          });
-          fixture.expect(has(round, 'failOver') === isUnfinished, 'a stopped VM is misjudged');
+          fixture.accepts({ type: 'register', vm: 'a VM', host: OWNER });
+          const queue = new FailoverQueue(known, (name) => (name === vm ? 'urgent' : 'normal'));
+          const tried = triedBy(queue);
+          fixture.expect(tried === (isUnfinished ? vm : 'a VM'), `it first fails over "${tried}"`);
         }),
       );
       fixture.expect(!has(actions, 'boot'), 'it boots although the VM was stopped');
@@ -117,6 +128,14 @@ export const FAILOVER_RULES: CoreRules = {
         'it must claim a stopped VM only if its owner was stopping its process',
       );
     }
+  },
+  'any-host-that-can-fence-finishes-a-stop': (fresh) => {
+    const fixture = fresh();
+    fixture.accepts({ type: 'ended', ...fixture.run, ending: 'stopped', bootId: 'boot' });
+    const done = fixture.perform(new Failover(fixture.vm, fixture.known), (action) =>
+      action.type === 'ask' && action.host === SELF ? failure(NO_FENCING_COMMAND_CODE) : undefined,
+    );
+    fixture.expect(done.isOk && targetOf(done) === THIRD, 'only the leader is asked');
   },
   'a-takeover-needs-its-proof': (fresh) => {
     for (const code of [FENCING_FAILED_CODE, 'ERR_DWCP_NOT_OWNER'] as const) {
@@ -182,27 +201,21 @@ export const FAILOVER_RULES: CoreRules = {
   'only-the-leader-fails-over': (fresh) => {
     const fixture = fresh();
     const { vm, known } = fixture;
-    const due = { type: 'due', hosts: [OWNER] } as const;
     const newQueue = (): FailoverQueue =>
       new FailoverQueue(known, (name) => (name === vm ? 'urgent' : 'background'));
-    const tried = (queue: FailoverQueue): string =>
-      queue
-        .step(due)
-        .flatMap((effect) => (effect.type === 'failOver' ? effect.vm : []))
-        .join();
     fixture.accepts({ type: 'register', vm: 'a VM', host: OWNER });
     const queue = newQueue();
-    fixture.expect(tried(queue) === vm, 'the urgent VM is not first');
-    fixture.expect(tried(queue) === '', 'two rounds run at once');
+    fixture.expect(triedBy(queue) === vm, 'the urgent VM is not first');
+    fixture.expect(triedBy(queue) === '', 'two rounds run at once');
     queue.step({ type: 'tried', vm, outcome: failed(failure(FENCING_FAILED_CODE).error) });
-    const rounds = Array.from({ length: 10 }, () => tried(queue));
+    const rounds = Array.from({ length: 10 }, () => triedBy(queue));
     fixture.expect(
       rounds[0] === '' && rounds.includes(vm),
       'failed fencing is repeated at once, or never',
     );
     fixture.group = { ...fixture.group, leader: THIRD };
-    fixture.expect(tried(newQueue()) === '', 'a follower begins a failover');
+    fixture.expect(triedBy(newQueue()) === '', 'a follower begins a failover');
     fixture.dead = [OWNER, THIRD];
-    fixture.expect(has(newQueue().step(due), 'probeLeader'), 'a dead leader is left in office');
+    fixture.expect(has(newQueue().step(DUE), 'probeLeader'), 'a dead leader is left in office');
   },
 };

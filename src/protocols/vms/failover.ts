@@ -44,6 +44,8 @@ export class Failover extends Procedure<Phase, void> {
   #search: HostSearch | null = null;
   /** The host that is being asked, and then restarts the VM. */
   #targetHost = '';
+  /** For a VM that stays off, any host that can fence will do. */
+  #otherHostsForStop: string[] = [];
 
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -54,16 +56,16 @@ export class Failover extends Procedure<Phase, void> {
    * has lost a mount. Under Raft, a host whose command failed has already asked the others.
    */
   override step(input: VmInput): VmEffects<void> {
-    if (input.type !== 'failed' || this.#search === null) return super.step(input);
-    if (isRefusedByEmbedder(input.error)) return this.#onAdmitAnswer({ ...input, type: 'refused' });
+    if (input.type !== 'failed') return super.step(input);
     const { code } = input.error;
     const cannotFence =
       code === NO_FENCING_COMMAND_CODE ||
       (code === FENCING_FAILED_CODE && !trustsPeers(this.knowledge));
     const isTargetUnsuitable = cannotFence || code === 'ERR_DWCP_NOT_MOUNTED';
-    return isTargetUnsuitable
-      ? this.#onAdmitAnswer({ ...input, type: 'refused' })
-      : super.step(input);
+    if (!isTargetUnsuitable && !isRefusedByEmbedder(input.error)) return super.step(input);
+    if (this.#search !== null) return this.#onAdmitAnswer({ ...input, type: 'refused' });
+    const host = this.#otherHostsForStop.shift();
+    return host === undefined ? super.step(input) : this.#handOverTo(host);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -109,7 +111,11 @@ export class Failover extends Procedure<Phase, void> {
     const refusal = secondCopyRefusal(vm, null, cluster);
     if (refusal !== null) return this.fail(refusal);
     // A VM that stays off needs no free memory.
-    if (isStopUnfinished(vm, knowledge)) return this.#handOverTo(knowledge.self);
+    if (isStopUnfinished(vm, knowledge)) {
+      const hosts = cluster.hosts.map(({ name }) => name);
+      this.#otherHostsForStop = hosts.filter((host) => host !== knowledge.self);
+      return this.#handOverTo(knowledge.self);
+    }
     // The destination of an unfinished migration may still have a process under the VM's name. If it
     // does, it refuses to take over.
     const to = knowledge.log().get(vm)?.migration?.to;

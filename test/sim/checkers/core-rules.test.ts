@@ -24,7 +24,10 @@ const BUGS: Record<string, readonly Bug[]> = {
     ['a-stopped-vm-stays-off', 'isStopping(this.vm, this.knowledge)'],
     ['a-takeover-needs-its-proof', 'trustsPeers(this.knowledge)', 'true'],
   ],
-  'failover protocols/vms/failover': [['a-failover-picks-a-fit-host', 'refusal !== null']],
+  'failover protocols/vms/failover': [
+    ['a-failover-picks-a-fit-host', 'refusal !== null'],
+    ['any-host-that-can-fence-finishes-a-stop', 'this.#otherHostsForStop.shift()', 'undefined'],
+  ],
   'failover protocols/vms/failover-queue': [
     ['only-the-leader-fails-over', 'this.#knowledge.group().leader !== this.#knowledge.self'],
   ],
