@@ -225,7 +225,7 @@ function addResolveCommand(vm: Command): void {
 
 function describeFrozenCopyOutcome({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
   if (resumed) return 'its frozen copy was resumed';
-  if (!isCopyUndecided) return 'this host has no copy of it, so start it again';
+  if (!isCopyUndecided) return 'it does not run here, so start it again';
   const { message, hint } = frozenCopyUndecidedError(guest);
   return `${message}\n${hint}`;
 }

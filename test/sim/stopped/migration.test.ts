@@ -135,8 +135,16 @@ for (const isShared of [false, true]) {
       group.host('b').crash();
       site.pass(30);
       const claim = { guestName: 'db', operator: 'op', parameters: { resumeCopy: true } };
-      group.node(claimant).actor.tell({ type: 'claim', ...claim, done: () => {} });
-      group.until(() => site.result !== null, 'the migration ends', 60);
+      let resumed: boolean | undefined;
+      group.node(claimant).actor.tell({
+        type: 'claim',
+        ...claim,
+        done: (outcome) => {
+          resumed = outcome.ok ? outcome.value.resumed : assert.fail(outcome.error);
+        },
+      });
+      group.until(() => site.result !== null && resumed !== undefined, 'both end', 60);
+      assert.equal(resumed, false);
       assert.deepEqual([site.result?.ok, [...site.readyHosts]], [false, ['a']]);
     });
   }

@@ -158,7 +158,7 @@ export class VmClaimRunner {
     claim: OpenClaim,
     context: NodeContext,
   ): void {
-    const { options, sessions, links } = this.#dependencies;
+    const { options, guests, sessions, links } = this.#dependencies;
     const { guestName: vm, operator, parameters: { resumeCopy = false } = {} } = command;
     const message = (input: ClaimInput): ClaimEvent => ({ type: 'claimInput', command, input });
     switch (effect.type) {
@@ -205,19 +205,28 @@ export class VmClaimRunner {
         this.#rememberUntilReceipt(vm, effect.command.epoch);
         return context.effect(() => ownership.propose([effect.command], PROPOSAL_TIMEOUT_MS, done));
       }
-      case 'finish':
+      case 'finish': {
         this.#openClaims.delete(command);
         if (effect.result.type === 'claimed') this.#claimsWithoutReceipt.delete(vm);
         if (claim.endEmbedderPreparation) context.effect(claim.endEmbedderPreparation);
-        return context.effect(() => command.done(claimOutcomeOf(vm, options.id, effect.result)));
+        const outcome = claimOutcomeOf(vm, options.id, effect.result, guests.get(vm)?.guest);
+        return context.effect(() => command.done(outcome));
+      }
     }
   }
 }
 
-function claimOutcomeOf(vm: string, host: string, result: ClaimResult): Outcome<ClaimReceipt> {
+function claimOutcomeOf(
+  vm: string,
+  host: string,
+  result: ClaimResult,
+  guest: Guest | undefined,
+): Outcome<ClaimReceipt> {
   switch (result.type) {
     case 'claimed': {
-      const receipt = { guest: vm, epoch: result.epoch, resumed: result.copy === 'resumed' };
+      // The migration of a stopped VM takes back only its files.
+      const resumed = result.copy === 'resumed' && guest !== undefined && !guest.stopped;
+      const receipt = { guest: vm, epoch: result.epoch, resumed };
       return succeeded(
         result.copy === 'undecided' ? { ...receipt, isCopyUndecided: true } : receipt,
       );
