@@ -12,6 +12,7 @@ import type {
 } from '../../src/protocols/pbft/types.ts';
 import type { KvInput } from '../checkers/models.ts';
 import { PbftWatch } from '../checkers/pbft/watch.ts';
+import { restartSoon } from '../models/supervisor.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { Request } from '../world/requests.ts';
 import type { SimHost, World } from '../world/world.ts';
@@ -39,7 +40,6 @@ interface Envelope {
   readonly message: Message;
 }
 
-const RESTART_US = 200_000;
 const ANSWERS_AFTER_HEALING = 5;
 
 export class PbftCluster {
@@ -119,13 +119,7 @@ export class PbftCluster {
 
   onHalted(host: SimHost): void {
     this.#world.sometimes('a member halted');
-    const { incarnation } = host;
-    this.#world.schedule(this.#world.nowUs + RESTART_US, 'restart', host.name, null, () => {
-      if (host.incarnation !== incarnation || !host.up) return;
-      host.crash();
-      host.restart();
-      this.boot(host);
-    });
+    restartSoon(host, () => this.boot(host));
   }
 
   statusOf({ state }: SimHost): PbftStatus | null {

@@ -13,6 +13,7 @@ import type {
 import type { Candidate, RaftChecker } from '../checkers/raft/checker.ts';
 import { RaftWatch, raftCheckers } from '../checkers/raft/watch.ts';
 import type { Address } from '../models/network.ts';
+import { restartSoon } from '../models/supervisor.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { SimHost, World } from '../world/world.ts';
 import { encodeCommand, type KvCommand } from './machine.ts';
@@ -51,7 +52,6 @@ export interface ClusterOptions {
   readonly operator: Operator | null;
 }
 
-const RESTART_US = 200_000;
 /**
  * The longest delay between an election and the request of an operator who was waiting for a
  * leader.
@@ -116,13 +116,7 @@ export class RaftCluster {
   /** Restarts a replica that halted on a disk error, from the data that reached its disk. */
   onHalted(host: SimHost): void {
     this.#world.sometimes('a replica halted');
-    const { incarnation } = host;
-    this.#world.schedule(this.#world.nowUs + RESTART_US, 'restart', host.name, null, () => {
-      if (host.incarnation !== incarnation || !host.up) return;
-      host.crash();
-      host.restart();
-      this.boot(host);
-    });
+    restartSoon(host, () => this.boot(host));
   }
 
   done(on: number, requestId: number, output: unknown): void {

@@ -1,17 +1,9 @@
 /** Keys and certificates as PEM files. A private key is readable by its owner alone. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import {
-  closeSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../util/errors.ts';
+import { replaceFile } from '../util/replace-file.ts';
 import { shell } from '../util/shell.ts';
 import type { Authority, NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
@@ -94,14 +86,10 @@ export function loadNode(files: IdentityFiles): NodeIdentity {
 }
 
 /** Replaces a file atomically and durably, because an agent may be reading it. */
-export function replaceFile(path: string, text: string, mode: number = 0o600): void {
-  const temporaryPath = `${path}.new`;
+export function saveFile(path: string, text: string, mode: number = 0o600): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    writeFileSync(temporaryPath, text, { mode });
-    fsyncPath(temporaryPath);
-    renameSync(temporaryPath, path);
-    fsyncPath(dirname(path));
+    replaceFile(path, text, { mode, isDurable: true });
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {
@@ -109,15 +97,6 @@ export function replaceFile(path: string, text: string, mode: number = 0o600): v
       errno,
       cause,
     });
-  }
-}
-
-function fsyncPath(path: string): void {
-  const descriptor = openSync(path, 'r');
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
   }
 }
 

@@ -9,7 +9,7 @@ import type { X509Certificate as Certificate, Extension, X509CrlEntryParams } fr
 import { DwcpError } from '../util/errors.ts';
 import { type Authority, importSigningKey, SIGNING_ALGORITHM } from './authority.ts';
 import { CRL_VALIDITY_DAYS } from './crl-validity.ts';
-import { loadAuthority, replaceFile } from './files.ts';
+import { loadAuthority, saveFile } from './files.ts';
 import { nodeIdOf } from './node-id.ts';
 import {
   CRL_NUMBER_OID,
@@ -118,7 +118,7 @@ export async function signNextCrl(
   // The CRL is valid from yesterday, for hosts whose clocks run behind.
   const thisUpdate = new Date(nowMs - DAY_MS);
   const pem = await signCrl(authority, { number, entries, thisUpdate, nextUpdate });
-  replaceFile(crlFile, pem, 0o644);
+  saveFile(crlFile, pem, 0o644);
   const goodUntil = nextUpdate.toISOString();
   return { crlFile, number: Number(number), added: newSerials, revoked: entries.length, goodUntil };
 }

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { startRelay } from '../../src/actors/relay/start.ts';
 import { loadRelayCredentials } from '../../src/cli/relay-credentials.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
-import { replaceFile, saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
+import { saveAuthority, saveFile, saveNodeIdentity } from '../../src/identity/files.ts';
 import {
   recordIssuedCertificate,
   serialsIssuedTo,
@@ -35,7 +35,7 @@ function createFiles(t: TestContext) {
   const crl = join(directory, 'crl.pem');
   const revokeA = async (): Promise<void> => {
     const { crlFile } = await signNextCrl(ca, serialsIssuedTo(ca, 'a'));
-    replaceFile(crl, readFileSync(crlFile, 'utf8'));
+    saveFile(crl, readFileSync(crlFile, 'utf8'));
   };
   return { directory, identity: saveNodeIdentity(directory, b).certFile, crl, revokeA };
 }

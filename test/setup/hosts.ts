@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { replaceFile } from '../../src/identity/files.ts';
+import { saveFile } from '../../src/identity/files.ts';
 import { reserveFreePortRange } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
 
@@ -26,7 +26,7 @@ export class Hosts {
 
   goToDay(days: number): void {
     this.#days = days;
-    replaceFile(join(this.root, 'clock'), `+${days}d\n`);
+    saveFile(join(this.root, 'clock'), `+${days}d\n`);
   }
 
   run(

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse, stringify } from 'yaml';
 import type { GroupMember } from '../../src/api.ts';
-import { replaceFile } from '../../src/identity/files.ts';
+import { saveFile } from '../../src/identity/files.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
 import { until } from '../util/until.ts';
 import { FAKETIME, Hosts } from './hosts.ts';
@@ -145,7 +145,7 @@ test('init confines the paths of plain QEMU, and a host from before that keeps t
 
   await hosts.kill('a');
   const config = { ...parse(hosts.read('a', 'agent.yaml')), qemu: undefined };
-  replaceFile(join(hosts.root, 'a/agent.yaml'), stringify(config));
+  saveFile(join(hosts.root, 'a/agent.yaml'), stringify(config));
   await hosts.must('a', ...init);
   await until(() => hosts.log('a').includes('may now name only'), 'a is confined', WAIT);
   await define('new');

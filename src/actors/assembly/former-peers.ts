@@ -13,7 +13,7 @@ import {
   valueIfPresent,
 } from '../../hypervisors/host/record-file.ts';
 import { REAL_RECORD_FILES } from '../../hypervisors/host/records.ts';
-import { replaceFile } from '../../identity/files.ts';
+import { saveFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import type { SpawnedNode } from './spawn.ts';
@@ -101,7 +101,7 @@ function readPeersFile(host: HostPaths): RecordRead<z.infer<typeof peersFileSche
 }
 
 function writePeersFile(host: HostPaths, hasPeers: boolean, peers: readonly PeerAddress[]): void {
-  replaceFile(
+  saveFile(
     peersFilePathOf(host),
     `${JSON.stringify({ dataDir: resolve(host.dataDir), hasPeers, peers })}\n`,
   );

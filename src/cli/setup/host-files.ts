@@ -8,7 +8,7 @@ import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { configPath } from '../../agent/config-file.ts';
 import type { AgentConfig } from '../../agent/config-schema.ts';
-import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
+import { type IdentityFiles, identityFiles, saveFile } from '../../identity/files.ts';
 import type { LibvirtSettings } from '../../ports/libvirt/daemon.ts';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
@@ -79,7 +79,7 @@ export function checkHostNotSetUp(
 
 export function createHostKey({ keyFile }: HostSetupPaths): void {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  replaceFile(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
+  saveFile(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
 
 export function publicKeyOf({ keyFile }: HostSetupPaths): string {
@@ -103,9 +103,9 @@ export interface Enrolment extends HostAddresses {
 /** The configuration comes last, so a host that has one has the rest too. */
 export function writeHostFiles(files: HostSetupPaths, enrolment: Enrolment): void {
   const { id, configFile, dataDir, certFile, keyFile, caFile, crlFile } = files;
-  replaceFile(caFile, enrolment.authorityPem);
-  replaceFile(crlFile, enrolment.crlPem);
-  replaceFile(certFile, enrolment.certificatePem);
+  saveFile(caFile, enrolment.authorityPem);
+  saveFile(crlFile, enrolment.crlPem);
+  saveFile(certFile, enrolment.certificatePem);
   const { control, bulk, admin, metrics } = serviceAddressesOf(enrolment.listen);
   const { advertise } = enrolment;
   const config = {
@@ -124,7 +124,7 @@ export function writeHostFiles(files: HostSetupPaths, enrolment: Enrolment): voi
     ...allowListSections(files),
     log: { format: 'text' },
   };
-  replaceFile(configFile, stringify(config));
+  saveFile(configFile, stringify(config));
 }
 
 /** The sections that confine VMs to this host's storage pools. Says what they allow. */

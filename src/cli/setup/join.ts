@@ -7,7 +7,7 @@ import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { isLibvirtInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { readTextOrEmpty } from '../../hypervisors/process/find.ts';
-import { replaceFile } from '../../identity/files.ts';
+import { saveFile } from '../../identity/files.ts';
 import { sendCaRequest } from '../../identity/online/exchange.ts';
 import { decodeToken, type JoinToken, sha256 } from '../../identity/online/token.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
@@ -40,7 +40,7 @@ export async function joinWithToken(text: string, options: host.SetupOptions): P
   if (!existsSync(tokenDigestFile) || readFileSync(tokenDigestFile, 'utf8') !== digest) {
     host.checkHostNotSetUp(files, [files.certFile]);
     host.createHostKey(files);
-    replaceFile(tokenDigestFile, digest);
+    saveFile(tokenDigestFile, digest);
   }
   if (existsSync(config)) host.checkAdvertisedAsBefore(config, await loadConfig(config), options);
   else await enrolWithCa(token, files, options);

@@ -1,23 +1,10 @@
 /** The drivers' records on the host's own file system. */
-import {
-  close,
-  closeSync,
-  existsSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { syncPaths } from '../../native.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import { completeFromPromise } from '../../util/promised.ts';
-import { attempt } from '../../util/steps.ts';
+import { renameOver, replaceFile, syncPath } from '../../util/replace-file.ts';
 
 let failedStatCount = 0;
 
@@ -30,31 +17,6 @@ export function fileChangeStampOf(path: string): string {
     failedStatCount += 1;
     return `unknown:${failedStatCount}`;
   }
-}
-
-/**
- * Freeing the replaced file's blocks can wait for a busy disk. That happens when it is last closed,
- * so it is held open here and closed off the event loop.
- */
-function replace(from: string, to: string): void {
-  const replacedFileFd = existsSync(to) ? attempt(() => openSync(to, 'r')) : null;
-  try {
-    renameSync(from, to);
-  } finally {
-    if (replacedFileFd?.ok) close(replacedFileFd.value, () => {});
-  }
-}
-
-/** A reader sees the old text or the new one, never a part. */
-export function replaceFile(
-  path: string,
-  text: string,
-  { mode = 0o666, isDurable = false, temporaryPath = `${path}.new` } = {},
-): void {
-  writeFileSync(temporaryPath, text, { mode });
-  if (isDurable) syncPath(temporaryPath);
-  replace(temporaryPath, path);
-  if (isDurable) syncPath(dirname(path));
 }
 
 /** Only the owner may read them, because some hold the passwords of consoles. */
@@ -73,20 +35,10 @@ export const REAL_RECORD_FILES: RecordFiles = {
     )
       syncPath(dirname(createdDirectory));
   },
-  rename: replace,
+  rename: renameOver,
   remove: (path, durability) => {
     rmSync(path, { force: true });
     if (durability === 'durable') syncPath(dirname(path));
   },
   sync: (paths, done) => completeFromPromise(() => syncPaths(paths), done),
 };
-
-/** Calls fsync on a file or directory, so that its content survives a power loss. */
-function syncPath(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-}

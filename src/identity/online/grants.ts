@@ -11,7 +11,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { NODE_VALIDITY_DAYS, signNodeCertificate } from '../authority.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
-import { type IdentityFiles, loadAuthority, replaceFile } from '../files.ts';
+import { type IdentityFiles, loadAuthority, saveFile } from '../files.ts';
 import { checkNodeId, nodeIdOf } from '../node-id.ts';
 import { normalizeSerial, readSignedCrl } from '../revocation-list.ts';
 import {
@@ -220,7 +220,7 @@ function readGrant(directory: string, host: string): CertificateGrant | null {
 }
 
 function writeGrant(directory: string, host: string, grant: CertificateGrant): void {
-  replaceFile(grantFileOf(directory, host), `${JSON.stringify(grant)}\n`);
+  saveFile(grantFileOf(directory, host), `${JSON.stringify(grant)}\n`);
 }
 
 function newTokenHint(host: string): string {

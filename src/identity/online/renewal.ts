@@ -11,7 +11,7 @@ import type { Address } from '../../util/input/address.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
 import type { Credentials } from '../credentials.ts';
 import { CRL_VALIDITY_DAYS } from '../crl-validity.ts';
-import { type IdentityFiles, replaceFile } from '../files.ts';
+import { type IdentityFiles, saveFile } from '../files.ts';
 import { nodeIdOf } from '../node-id.ts';
 import { parseRevocationList, type RevocationList } from '../revocation-list.ts';
 import { crlFileOf, signNextCrl } from '../revocation-signing.ts';
@@ -217,7 +217,7 @@ export class CredentialRenewal {
     if (this.#isStopped || pem === currentCrl?.pem) return false;
     const list = this.#parseCrl(pem);
     if (list.number <= (currentCrl?.number ?? 0n)) return false;
-    replaceFile(files.crlFile, list.pem);
+    saveFile(files.crlFile, list.pem);
     reloadCredentials();
     return true;
   }
@@ -238,7 +238,7 @@ export class CredentialRenewal {
       Date.parse(newCertificate.validTo) <= Date.parse(currentCertificate.validTo)
     )
       return;
-    replaceFile(this.#dependencies.files.certFile, newCertificate.toString());
+    saveFile(this.#dependencies.files.certFile, newCertificate.toString());
     this.#dependencies.reloadCredentials();
     this.#dependencies.log(
       'info',

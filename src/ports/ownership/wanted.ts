@@ -27,6 +27,9 @@ export interface RunEnd {
   readonly bootId: string | null;
 }
 
+/** The VM is to stay off, and its host has no process of it to end. */
+export const STOPPED_WITHOUT_PROCESS = { ending: 'stopped', bootId: null } as const;
+
 export type RunStatusCommand =
   | ({ readonly type: 'ended'; readonly vm: string } & RunEnd)
   /** Tells every host's status why the VM has not started. */

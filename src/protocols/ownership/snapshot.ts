@@ -27,7 +27,7 @@ export function writeSnapshot(state: ReplicatedState): ByteWriter {
   if (!format.hasIdentity) return writer;
   state.upgrade.write(writer);
   state.histories.write(writer);
-  if (format.hasWantedStates) state.wantedVmStates.write(writer, format);
+  if (format.hasWantedStates) state.wantedVmStates.write(writer);
   if (format.hasLeases) state.leases.write(writer);
   if (format.hasHostLeases) state.hostLeases.write(writer);
   if (format.hasEvents) {

@@ -11,6 +11,7 @@ import {
   type RunEnd,
   type RunEnding,
   type RunStatusCommand,
+  STOPPED_WITHOUT_PROCESS,
 } from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { DataFormat } from './formats.ts';
@@ -100,7 +101,7 @@ export class WantedVmStates {
   /** For a VM that has a new owner and stays stopped. */
   recordStop({ vm, owner: host, epoch }: VmOwnership): void {
     this.forget(vm);
-    this.#runEndByVm.set(vm, { host, epoch, ending: 'stopped', bootId: null });
+    this.#runEndByVm.set(vm, { host, epoch, ...STOPPED_WITHOUT_PROCESS });
   }
 
   /** For a VM that is registered only to migrate. It counts as stopped until `resumeEnd`. */
@@ -142,10 +143,10 @@ export class WantedVmStates {
     this.#startObstacleByVm.delete(vm);
   }
 
-  write(writer: ByteWriter, { movesStoppedVms }: DataFormat): void {
+  write(writer: ByteWriter): void {
     writer.list([...this.#runEndByVm], ([vm, end]) => writeRunEnd(writer.name(vm), end));
     writer.list([...this.#startObstacleByVm], ([vm, obstacle]) => writer.name(vm).text(obstacle));
-    if (!movesStoppedVms) return;
+    if (!this.#format().movesStoppedVms) return;
     writer.list([...this.#suspendedEndByVm], ([vm, end]) => {
       writer.name(vm).list(end ? [end] : [], (each) => writeRunEnd(writer, each));
     });

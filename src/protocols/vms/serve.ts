@@ -1,5 +1,6 @@
 /** This host's part in starting or stopping a VM, whichever agent received the command. */
 
+import { STOPPED_WITHOUT_PROCESS } from '../../ports/ownership/wanted.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
@@ -212,7 +213,7 @@ class VmShutdown extends Procedure<ShutdownPhase, void> {
   /** Another host may be the one that restarts the VM. */
   #proposeRunEnd(): VmEffects<void> {
     const run = { vm: this.vm, host: this.knowledge.self, epoch: this.#lastEpoch };
-    const command = { type: 'ended', ...run, ending: 'stopped', bootId: null } as const;
+    const command = { type: 'ended', ...run, ...STOPPED_WITHOUT_PROCESS } as const;
     return this.enter('logging', {
       type: 'propose',
       command,

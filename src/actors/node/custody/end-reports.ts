@@ -4,7 +4,11 @@
  */
 
 import type { EventNote } from '../../../ports/events.ts';
-import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
+import {
+  type RunEnd,
+  type RunEnding,
+  STOPPED_WITHOUT_PROCESS,
+} from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import {
   disownsProcess,
@@ -81,7 +85,7 @@ export class VmEndReports {
     done: Completion<void> = () => {},
   ): void {
     const event = { ...this.noteOf(vm, 'stopped'), ...note };
-    this.#store(vm, { host: this.#host, epoch, ending: 'stopped', bootId: null, event }, done);
+    this.#store(vm, { host: this.#host, epoch, ...STOPPED_WITHOUT_PROCESS, event }, done);
   }
 
   /** Leaves it to autostart alone to start the VMs that have ended. */

@@ -11,8 +11,8 @@ import type { HookState } from '../../../ports/libvirt/host.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { replaceFile } from '../../../util/replace-file.ts';
 import { attempt } from '../../../util/steps.ts';
-import { replaceFile } from '../../host/records.ts';
 import { readTextIfPresent } from '../../process/find.ts';
 import { parkedPathsFileOf, SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
 import {

@@ -2,6 +2,7 @@
 
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { OwnershipCommand, VmOwnership } from '../../../ports/ownership/types.ts';
+import { STOPPED_WITHOUT_PROCESS } from '../../../ports/ownership/wanted.ts';
 
 export interface HeldStoppedVm {
   readonly host: string;
@@ -36,8 +37,7 @@ export function settlementOf(held: HeldStoppedVm, entry: VmOwnership | null): Se
   if (by.type === 'migrated')
     reports.push({ type: 'report', host, event: { kind: 'arrival', vm, epoch } });
   // A claim has made the log forget that the VM is stopped.
-  if (by.type === 'claimed')
-    reports.push({ type: 'ended', ...run, ending: 'stopped', bootId: null });
+  if (by.type === 'claimed') reports.push({ type: 'ended', ...run, ...STOPPED_WITHOUT_PROCESS });
   // Without local files, the report would only void what the log knows about the shared volumes.
   if (images.some(({ isShared }) => !isShared)) reports.push({ type: 'ran', ...run, images });
   return { type: 'settle', epoch, reports };
