@@ -224,7 +224,9 @@ function mergeOthers(documents) {
 const given = process.argv.slice(2).flatMap((arg) => (arg === '--check' ? [] : documentsIn(arg)));
 const headlines = given.filter(({ name }) => name === 'headline');
 if (headlines.length > 0) mergeHeadline(headlines);
-if (given.length > headlines.length) mergeOthers(given.filter(({ name }) => name !== 'headline'));
+// The figures of `size` are explained in size.md, which is written by hand.
+const others = given.filter(({ name }) => name !== 'headline' && name !== 'size');
+if (others.length > 0) mergeOthers(others);
 update('bench/results/headline.md', headlineDetails(read(SAVED)));
 update('bench/results/README.md', resultsPage(read(SAVED_OTHERS)));
 update('README.md', readmeTable(read(SAVED)));
