@@ -208,6 +208,6 @@ test('protected VMs fail over from a host with a watchdog', (t) =>
         hasFailed = false;
       });
       // A failed check may leave its fault in place.
-      if (hasFailed) return;
+      if (hasFailed) return t.diagnostic(await lab.journals().catch(String));
     }
   }));
