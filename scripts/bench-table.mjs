@@ -18,6 +18,8 @@ const MIB = 2 ** 20;
 const OURS = 'dwcp';
 /** QEMU without tuning. */
 const DEFAULT_PEER = /^QEMU, one stream(, unfinished)?$/;
+/** One case compares with this instead of a tuning. */
+const ENCRYPTING_PEER = 'QEMU, one stream with TLS';
 const POSTCOPY_PEER = /post-copy/;
 const UNFINISHED = /, unfinished$/;
 /** The README's cases, from the slowest link to the fastest, so that it also shows where dwcp loses. */
@@ -65,7 +67,8 @@ function readmeRow(vm, { case: title, ours, peers }) {
   const cell = ({ name, median }) => {
     const time = `${figure(median / 1000)} s`;
     if (UNFINISHED.test(name)) return `not done after ${time}`;
-    return `${median === fastestMs ? `**${time}**` : time}${name.includes('TLS') ? ' with TLS' : ''}`;
+    if (name === ENCRYPTING_PEER) return `not tuned; the default with TLS takes ${time}`;
+    return median === fastestMs ? `**${time}**` : time;
   };
   const [link] = /\d+ [MG]bit\/s|loopback/.exec(title);
   return row([vm, link, ...sides.map(cell)]);
@@ -94,7 +97,8 @@ function summaryRow({ case: title, ours, peers, targets, details }) {
   const [first] = peers;
   const { byDefault, postcopy, tuned } = peersByKind(peers);
   const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what)));
-  const against = first === byDefault ? 'the default' : 'the best tuning';
+  const tuning = first?.name === ENCRYPTING_PEER ? 'the default with TLS' : 'the best tuning';
+  const against = first === byDefault ? 'the default' : tuning;
   const pair = (what, format) => {
     const detail = details.find((each) => each.case === `${name}: ${what}`);
     const sides = detail ? [detail.ours, ...detail.peers.slice(0, 1)] : [];
