@@ -191,6 +191,11 @@ export interface ClaimTerms {
    * the VM never ran on the dead host.
    */
   readonly resumeCopy?: boolean | undefined;
+  /**
+   * Refuses a VM that was stopped or released, or that libvirt migrated out of the cluster. Set it if
+   * you start whatever you claim: a claim makes the cluster forget the stop.
+   */
+  readonly unlessStopped?: boolean | undefined;
 }
 
 /** The result of {@link DwcpNode.claim}. */

@@ -11,6 +11,7 @@ import {
   type ClaimKnowledge,
   type ClaimRequest,
 } from '../../../src/protocols/vms/claim.ts';
+import { isStopping } from '../../../src/protocols/vms/restart/wanted.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { type CoreFixture, type CoreRules, has, OWNER, SELF, THIRD } from './fixture.ts';
 
@@ -24,12 +25,21 @@ function claimOn(
 ): Claim {
   const { vm, log } = fixture;
   return new Claim(
-    { vm, operator: 'ada', from: OWNER, frozenCopyChoice: null, linkDownDeadlineUs: 1, ...request },
+    {
+      vm,
+      operator: 'ada',
+      from: OWNER,
+      frozenCopyChoice: null,
+      unlessStopped: true,
+      linkDownDeadlineUs: 1,
+      ...request,
+    },
     {
       self: SELF,
       isHostReachable: () => false,
       entry: () => log.get(vm),
       history: () => log.histories.get(vm),
+      isStopping: () => isStopping(vm, fixture.known),
       guest: () => undefined,
       unresponsivePid: () => undefined,
       source: () => null,
@@ -118,6 +128,16 @@ export const CLAIM_RULES: CoreRules = {
       proposes(claimOn(fixture, { from: null })),
       "the earlier owner's return is ignored",
     );
+  },
+  'a-claim-of-a-host-leaves-stopped-vms': (fresh) => {
+    const fixture = fresh();
+    fixture.accepts({ type: 'ended', ...fixture.run, ending: 'stopped', bootId: null });
+    for (const unlessStopped of [true, false])
+      fixture.expect(
+        has(claimOn(fixture, { unlessStopped }).step(IMMEDIATE_REVIEW), 'propose') !==
+          unlessStopped,
+        'only a claim of that one VM may take a stopped VM',
+      );
   },
   'a-claim-revives-no-old-copy': (fresh) => {
     const fixture = fresh();

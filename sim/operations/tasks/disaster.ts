@@ -152,15 +152,15 @@ function* disturb(op: Operator, survivors: readonly SimHost[]): Script {
   op.site.world.sometimes('a fault interrupted a recovery');
 }
 
-function* claimAll(op: Operator, at: SimHost, dead: SimHost): Script {
+export function* claimAll(op: Operator, at: SimHost, dead: SimHost): Script {
   const vms = op.site.vms.flatMap(({ name }) => (op.ownerOf(at, name) === dead ? name : []));
   const steps = claimAndStartVms(at.name, vms, ({ host }) => {
     op.site.world.sometimes('a claim of a whole host restarted a VM', host !== null);
   });
   for (let step = steps.next(); !step.done; ) {
-    const { type, vm } = step.value;
+    const command = step.value;
     step = steps.next(
-      yield* op.run(at, type === 'claim' ? { type, vm, from: dead.name } : { type, vm }),
+      yield* op.run(at, command.type === 'claim' ? { ...command, from: dead.name } : command),
     );
   }
 }

@@ -362,7 +362,7 @@ export class RunningNode implements DwcpNode {
     options: ClaimTerms & CallOptions = {},
   ): Promise<ClaimReceipt> {
     return this.#ask((done) => {
-      const { from, discardCopy, resumeCopy } = options;
+      const { from, discardCopy, resumeCopy, unlessStopped } = options;
       if (discardCopy && resumeCopy) throw discardResumeConflictError();
       return {
         type: 'claim',
@@ -372,6 +372,7 @@ export class RunningNode implements DwcpNode {
           from: from === undefined ? from : validateInput(nodeId, 'the host', from),
           discardCopy,
           resumeCopy,
+          unlessStopped,
         },
         done,
       };

@@ -16,6 +16,7 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
+import { isStopping } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { AppliedLog, OwnershipListener } from './applied-log.ts';
@@ -132,6 +133,10 @@ export class LogBackedOwnership implements EraOwnership {
 
   events(): readonly ClusterEvent[] {
     return this.#log.machine.events.list();
+  }
+
+  isStopping(vm: string): boolean {
+    return isStopping(vm, { log: () => this.#log.machine });
   }
 
   history(vm: string): VmHistory | null {

@@ -133,6 +133,10 @@ export class VerifyingOwnership implements Ownership {
     return this.#inner.events?.() ?? [];
   }
 
+  isStopping(vm: string): boolean {
+    return this.#inner.isStopping(vm);
+  }
+
   history(vm: string): VmHistory | null {
     return this.#inner.history(vm);
   }

@@ -137,8 +137,13 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     }),
     checkMove: (request, operator) => migrations.check(request, operator),
     cancel: (request, operator) => migrations.cancel(request, operator),
-    claim: ({ guest, from, discardCopy, resumeCopy }, operator) =>
-      node.claim(guest, operator, { from: from || undefined, discardCopy, resumeCopy }),
+    claim: ({ guest, from, discardCopy, resumeCopy, unlessStopped }, operator) =>
+      node.claim(guest, operator, {
+        from: from || undefined,
+        discardCopy,
+        resumeCopy,
+        unlessStopped,
+      }),
     setMaxBandwidth: (request) => {
       if (!node.peers().some((peer) => peer.id === request.peer)) {
         throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${node.id} has no peer "${request.peer}"`, {

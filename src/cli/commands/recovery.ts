@@ -37,7 +37,7 @@ export function addHostRecoveryCommands(host: Command): void {
   const claim = addCommand(
     host,
     'claim <host>',
-    'take over and restart all VMs of a host that is powered off',
+    'take over and restart the VMs of a host that is powered off, except stopped ones',
     'dwcp host claim host-b --host-is-fenced',
   ).option('--host-is-fenced', '(required) confirm that the host is powered off');
   addConnectionOptions(claim).action(async (deadHost: string, options: RecoveryCommandOptions) => {

@@ -53,10 +53,10 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
 async function performClaimStep(
   client: AdminClient,
   from: string,
-  { type, vm }: ClaimHostStep,
+  { type, vm, ...terms }: ClaimHostStep,
 ): Promise<Outcome<ClaimStepResult>> {
   try {
-    if (type === 'claim') return succeeded(await client.claim(vm, { from }));
+    if (type === 'claim') return succeeded(await client.claim(vm, { ...terms, from }));
     return succeeded({ host: await client.startVm(vm) });
   } catch (error) {
     if (error instanceof DwcpError) return failed(error);

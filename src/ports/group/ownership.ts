@@ -50,6 +50,8 @@ export interface Ownership {
    * keeps no histories, which it does from data format 3 on.
    */
   history(vm: string): VmHistory | null;
+  /** Whether the VM still has an owner, but was stopped or has left the cluster. */
+  isStopping(vm: string): boolean;
   /** The cluster's latest events as applied on this host, oldest first. */
   events?(): readonly ClusterEvent[];
   /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */

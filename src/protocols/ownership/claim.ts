@@ -61,7 +61,7 @@ export interface ClaimFacts {
 }
 
 export type ClaimRefusal =
-  | { readonly type: 'ownVm' | 'otherOwner' | 'ownerAnswers' }
+  | { readonly type: 'ownVm' | 'otherOwner' | 'ownerAnswers' | 'stopped' }
   /** The VM got a new owner while the claim waited for the old one to answer. */
   | { readonly type: 'overtaken' }
   /**

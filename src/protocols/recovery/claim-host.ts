@@ -1,14 +1,13 @@
 /**
  * `dwcp host claim`: takes over and restarts the VMs of a dead host, one after another. Every claim
- * names that host, so a VM that has failed over meanwhile is left alone.
+ * names that host, so a VM that has failed over meanwhile is left alone. So is one that was stopped.
  */
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { frozenCopyUndecidedError } from '../migration/source/claimed-copy.ts';
 
-export interface ClaimHostStep {
-  readonly type: 'claim' | 'start';
-  readonly vm: string;
-}
+export type ClaimHostStep =
+  | { readonly type: 'claim'; readonly vm: string; readonly unlessStopped: true }
+  | { readonly type: 'start'; readonly vm: string };
 
 /** The fields of a claim's receipt, or of a start's, that decide what follows. */
 export interface ClaimStepResult {
@@ -50,7 +49,7 @@ export function* claimAndStartVms(
   idleVms: readonly string[] = [],
 ): Generator<ClaimHostStep, void, Outcome<ClaimStepResult>> {
   for (const vm of [...vms, ...idleVms]) {
-    const claimOutcome = yield { type: 'claim', vm };
+    const claimOutcome = yield { type: 'claim', vm, unlessStopped: true };
     const isRefused = !claimOutcome.ok && !claimOutcome.error.isRetryable;
     if (isRefused && idleVms.includes(vm)) continue;
     const baseResult = { vm, isClaimed: claimOutcome.ok, host: null, error: null };

@@ -31,6 +31,7 @@ export interface ClaimRequest {
    * With null, dwcp resumes the copy only if that is known to be safe.
    */
   readonly frozenCopyChoice: 'discard' | 'resume' | null;
+  readonly unlessStopped: boolean;
   /**
    * The deadline for the link to the VM's owner to fail. If it is still up by then, the takeover is
    * refused.
@@ -42,6 +43,7 @@ export interface ClaimRequest {
 export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'isHostReachable'> {
   readonly entry: () => VmOwnership | null;
   readonly history: () => VmHistory | null;
+  readonly isStopping: () => boolean;
   /** This host's process of the VM. */
   readonly guest: () => { readonly migrationId: string | null } | undefined;
   /** The PID of a process of the VM that has not responded since this agent started. */
@@ -238,7 +240,9 @@ export class Claim {
   }
 
   #propose(entry: VmOwnership): readonly ClaimEffect[] {
-    const { self: host, guest, unresponsivePid } = this.#knowledge;
+    const { self: host, guest, isStopping, unresponsivePid } = this.#knowledge;
+    if (this.#request.unlessStopped && isStopping())
+      return this.#refuse({ type: 'stopped' }, entry);
     const pid = unresponsivePid();
     if (pid !== undefined) return this.#finish({ type: 'silentCopyHere', pid });
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });

@@ -20,6 +20,7 @@ function prepared(engine: EngineName) {
     propose: ([command], _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
     get: (vm) => log.machine.get(vm),
     history: () => null,
+    isStopping: () => false,
     highestRetiredEpoch: () => 0,
     list: () => log.machine.list(),
     onChange: (listener) => log.ownershipListeners.push(listener),

@@ -12,6 +12,7 @@ import type {
 } from '../../../src/ports/ownership/types.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { isStopping } from '../../../src/protocols/vms/restart/wanted.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import { HEALTHY_RAFT_CLUSTER } from '../../util/group-view.ts';
@@ -93,6 +94,7 @@ export class InstantOwnership {
       list: () => this.#machine.list(),
       onChange: (listener) => void this.#listeners.push(listener),
       group: () => this.#group(),
+      isStopping: (vm) => isStopping(vm, { log: () => this.#machine }),
       history: (vm) => this.#machine.histories.get(vm),
       highestRetiredEpoch: () => this.#machine.highestUnregisteredVmEpoch,
     };

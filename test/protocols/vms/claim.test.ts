@@ -14,12 +14,20 @@ function claim(
   frozenCopyChoice: 'discard' | 'resume' | null = null,
 ): (input: ClaimInput) => string {
   const core = new Claim(
-    { vm: 'v', operator: 'ann', from: null, frozenCopyChoice, linkDownDeadlineUs: 10 },
+    {
+      vm: 'v',
+      operator: 'ann',
+      from: null,
+      frozenCopyChoice,
+      unlessStopped: false,
+      linkDownDeadlineUs: 10,
+    },
     {
       self: 'a',
       isHostReachable: scene.known.isLinkUpTo,
       entry: () => scene.log.get('v'),
       history: () => null,
+      isStopping: () => false,
       guest: () => undefined,
       unresponsivePid: () => undefined,
       source: () => null,

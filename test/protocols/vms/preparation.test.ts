@@ -47,12 +47,20 @@ test('a claim that may resume a frozen copy is proposed only after the preparati
     const by = { type: 'migrated', migrationId: 'm', from: 'a' } as const;
     const entry = { ...(new Scene().log.get('v') ?? assert.fail()), by };
     const core = new Claim(
-      { vm: 'v', operator: 'ann', from: null, frozenCopyChoice: choice, linkDownDeadlineUs: 10 },
+      {
+        vm: 'v',
+        operator: 'ann',
+        from: null,
+        frozenCopyChoice: choice,
+        unlessStopped: false,
+        linkDownDeadlineUs: 10,
+      },
       {
         self: 'a',
         isHostReachable: () => false,
         entry: () => entry,
         history: () => null,
+        isStopping: () => false,
         guest: () => ({ migrationId: 'm' }),
         unresponsivePid: () => undefined,
         source: () => ({ migrationId: 'm', copy: 'unknown' }),

@@ -34,6 +34,7 @@ const BUGS: Record<string, readonly Bug[]> = {
   'claims protocols/vms/claim': [
     ['a-claim-needs-a-silent-owner', 'entry.epoch !== this.#ownershipAtRequest?.epoch'],
     ['a-second-claim-names-its-host', 'host === entry.owner ||', 'true ||'],
+    ['a-claim-of-a-host-leaves-stopped-vms', 'this.#request.unlessStopped && isStopping()'],
     ['a-claim-revives-no-old-copy', 'pid !== undefined'],
     ['a-doubtful-copy-waits', 'source.migrationId === this.#migrationId'],
   ],

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
+import { claimAll } from '../../../sim/operations/tasks/disaster.ts';
 import { virshMigrateAway, virshStart } from '../../../sim/operations/tasks/virsh.ts';
 import { playStory, untilVmsRun } from './story.ts';
 
@@ -37,3 +38,20 @@ for (const agent of ['up', 'down']) {
     assert.equal(result, 'story: ended');
   });
 }
+
+it('a claim of a whole dead host leaves a domain that libvirt migrated away from it', () => {
+  const result = playStory({ features: ['domains', 'sharedDisk'] }, function* (op) {
+    const { site } = op;
+    yield* untilVmsRun(op);
+    const host = op.hostOf(vm) ?? assert.fail('the VM runs');
+    const other = site.world.hostAt(host.index + 1);
+    virshMigrateAway(site, site.copies.of(vm)[0] ?? assert.fail());
+    yield* op.sleep(5);
+    site.machine(host).powerOff(300 * SECOND_US, true);
+    yield* op.sleep(25);
+    yield* claimAll(op, other, host);
+    assert.deepEqual([op.ownerOf(other, vm)?.name, site.copies.of(vm)], [host.name, []]);
+    site.world.violate('story', 'ended');
+  });
+  assert.equal(result, 'story: ended');
+});

@@ -29,6 +29,12 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
         `"${vm}" was already claimed from "${refusal.absent}" by "${owner}"`,
         claimIfOffHint,
       );
+    case 'stopped':
+      return new DwcpError(
+        'ERR_DWCP_GUEST_STATE',
+        `"${vm}" was left with "${owner}": it was stopped, or may run outside the cluster`,
+        { hint: `Once it runs nowhere, run "${claimCommand}", and then start or stop it.` },
+      );
     case 'ownerAnswers':
       return notOwnerError(
         `"${vm}" is owned by "${owner}", whose agent answers: a VM can only be taken over from a host that is down`,

@@ -102,10 +102,10 @@ export class VmClaimRunner {
   #newClaim({ guestName: vm, operator, parameters = {} }: ClaimCommand, nowUs: number): Claim {
     const untilUs =
       nowUs + (this.#openClaims.size < WAITING_CLAIMS_MAX ? OWNER_DOWN_TIMEOUT_US : 0);
-    const { from = null, discardCopy, resumeCopy } = parameters;
+    const { from = null, discardCopy, resumeCopy, unlessStopped = false } = parameters;
     const choice = discardCopy ? 'discard' : resumeCopy ? 'resume' : null;
     return new Claim(
-      { vm, operator, linkDownDeadlineUs: untilUs, from, frozenCopyChoice: choice },
+      { vm, operator, linkDownDeadlineUs: untilUs, from, frozenCopyChoice: choice, unlessStopped },
       this.#claimKnowledgeOf(vm),
     );
   }
@@ -120,6 +120,7 @@ export class VmClaimRunner {
       isHostReachable: (host) => view.links.has(host) || requestLinkIfDown?.(host) === true,
       entry: () => ownership.get(vm),
       history: () => ownership.history(vm),
+      isStopping: () => ownership.isStopping(vm),
       guest: () => guests.get(vm),
       unresponsivePid: () => view.unresponsivePidByVm.get(vm),
       needsPreparation: () => view.embedderPreparations.isPreparationNeeded(),

@@ -32,7 +32,7 @@ export function lastRunEnd(vm: string, { log, unloggedRunEnds }: HostKnowledge):
 }
 
 /** Whether an operator has stopped the VM's present run, which its host has not unregistered. */
-export function isStopping(vm: string, { log }: HostKnowledge): boolean {
+export function isStopping(vm: string, { log }: Pick<HostKnowledge, 'log'>): boolean {
   const end = log().wantedVmStates.runEndByVm.get(vm);
   const entry = log().get(vm);
   return end?.ending === 'stopped' && (end.epoch === entry?.epoch || entry?.by.type === 'claimed');
