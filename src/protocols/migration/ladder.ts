@@ -15,7 +15,6 @@
  * to the limit, and the result says so.
  */
 
-import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { BURST_MEMORY_ROUNDS, BurstTracker } from './bursts.ts';
@@ -66,7 +65,6 @@ export type RoundMeasurements = Omit<
 
 export type LadderDecision = {
   readonly reason: string;
-  readonly etaMs: Interval | null;
 } & (
   | { readonly action: 'round' | 'stopAndCopy' | 'postcopy' }
   /** The caller performs the step and reports the outcome to `onConvergenceMeasureDone`. */
@@ -139,7 +137,7 @@ export class ConvergenceLadder {
     this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
-    const { action, reason, etaMs, scanMs, predictedDowntimeMs } = decision;
+    const { action, reason, scanMs, predictedDowntimeMs } = decision;
     const limitMs = this.#effectiveDowntimeLimitMs(round);
     const isScanOverLimit = scanMs > limitMs;
     this.#roundsSinceMeasure += 1;
@@ -156,7 +154,7 @@ export class ConvergenceLadder {
     });
     if (action === 'stopAndCopy') {
       const isLastRound = !measured.stopped && !measured.needsOnlyToFit;
-      return (isLastRound && this.#awaitCalm(decision, limitMs)) || { action, reason, etaMs };
+      return (isLastRound && this.#awaitCalm(decision, limitMs)) || { action, reason };
     }
     if (predictedDowntimeMs <= limitMs) {
       if (trend.shouldAwaitDirtyDip) this.#trend.countRoundAwaitingDirtyDip();
@@ -245,16 +243,11 @@ export class ConvergenceLadder {
 
   #ask(
     help: ConvergenceRemedy,
-    { reason, etaMs }: ConvergenceDecision,
+    { reason }: ConvergenceDecision,
     decideNext: PendingConvergenceMeasure['decideNext'],
   ): LadderDecision {
     this.#pendingMeasure = { help, decideNext };
-    return {
-      action: 'help',
-      help,
-      reason: `${describeConvergenceMeasure(help)}: ${reason}`,
-      etaMs,
-    };
+    return { action: 'help', help, reason: `${describeConvergenceMeasure(help)}: ${reason}` };
   }
 
   /** Judges a round of a held migration, for which no measure is taken. */
@@ -344,12 +337,12 @@ export class ConvergenceLadder {
     stalledDecision: ConvergenceDecision,
     decideAgain: () => ConvergenceDecision,
   ): LadderDecision {
-    const { reason, etaMs, bestRecentDowntimeMs, scanMs } = stalledDecision;
+    const { reason, bestRecentDowntimeMs, scanMs } = stalledDecision;
     const retryWithNewLimit = (step: string): LadderDecision => {
       this.#triedMeasureTexts.push(step);
       this.#trend.resetStallCount();
       const action = decideAgain().action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
-      return { action, reason: `${step}: ${reason}`, etaMs };
+      return { action, reason: `${step}: ${reason}` };
     };
     const { maxDowntimeCeilingMs } = this.#options;
     const mayRaiseLimit = this.#maxDowntimeMs < maxDowntimeCeilingMs;
@@ -378,11 +371,11 @@ export class ConvergenceLadder {
     }
     if (this.#options.mayPostcopy) {
       this.#triedMeasureTexts.push(POSTCOPY_STEP_TEXT);
-      return { action: 'postcopy', reason: `${POSTCOPY_STEP_TEXT}: ${reason}`, etaMs };
+      return { action: 'postcopy', reason: `${POSTCOPY_STEP_TEXT}: ${reason}` };
     }
     // Or a scheduled cutover, which is retried without end, would slow the VM in vain each time.
     this.throttle.ruleOut();
-    return { action: 'abort', reason, etaMs, error: this.#cannotConvergeError(reason) };
+    return { action: 'abort', reason, error: this.#cannotConvergeError(reason) };
   }
 
   /** Whether the dirty pages would fit into the downtime limit, were it not for their scan. */
@@ -401,8 +394,8 @@ export class ConvergenceLadder {
   }
 }
 
-function anotherRound({ reason, etaMs }: ConvergenceDecision): LadderDecision {
-  return { action: 'round', reason, etaMs };
+function anotherRound({ reason }: ConvergenceDecision): LadderDecision {
+  return { action: 'round', reason };
 }
 
 function describeConvergenceMeasure(help: ConvergenceRemedy): string {

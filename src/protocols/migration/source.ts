@@ -9,7 +9,6 @@
  * any step and interruption.ts handles a broken link. hold.ts delays the end of pre-copy.
  */
 
-import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopyOutcome, FrozenCopyStatus } from '../ownership/claim.ts';
@@ -153,12 +152,6 @@ export class SourceStateMachine {
   get cuts(): number {
     return this.#state.linkOutageCount;
   }
-  get etaMs(): Interval | null {
-    return this.#state.etaMs;
-  }
-  get remainingBytes(): number {
-    return this.#state.remainingBytes;
-  }
   /**
    * The measures tried so far to make pre-copy converge, such as throttling, as human-readable
    * text.
@@ -184,9 +177,6 @@ export class SourceStateMachine {
   /** The VM switched hosts before all of its memory was at the destination. */
   get isPostcopy(): boolean {
     return this.#state.isPostcopy;
-  }
-  get differentPages(): number {
-    return this.#state.differentPages;
   }
   get comparedPages(): number {
     return this.#state.comparedPages;

@@ -171,14 +171,12 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
     ...cutoverDowntimeFields,
   });
   if (wasRoundInterrupted && !stopped) {
-    state.remainingBytes = remainingBytes;
     state.progressText = 'the link was down during this round, so its rate is ignored';
     return startNextRound(state);
   }
   // Later rounds do not refer to storage, so those pages would make the link look too fast.
   const sentBytes = Math.max(0, sentPages * parameters.pageBytes - referencedBytes);
   const rate = { sentBytes, dataBytes, elapsedUs };
-  state.remainingBytes = remainingBytes;
   if (state.isPeerProcessStarting) return awaitPeerProcessStart(state, rate);
   const { hold } = state;
   const measurements = {
@@ -200,7 +198,6 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
 function applyLadderDecision(state: SourceState, decision: LadderDecision): void {
   const { hold } = state;
   assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
-  state.etaMs = decision.etaMs;
   if (decision.action === 'stopAndCopy' && isEarlyComparisonDue(state))
     return beginEarlyComparison(state);
   state.progressText = decision.reason;
@@ -257,7 +254,6 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
   }
   if (state.vmPausedAtUs !== null) state.vmPausedAtUs += outcome.value.pauseDelayUs ?? 0;
   state.throttleMeter.set(0, state.vmPausedAtUs ?? state.nowUs);
-  state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
   state.enterPhase('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');
   state.send({ type: 'copied' });

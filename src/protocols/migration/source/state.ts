@@ -5,7 +5,6 @@
 
 import type { DigestRun } from '../../../ports/memory.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
-import type { Interval } from '../../../ports/placement.ts';
 import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -77,8 +76,6 @@ export class SourceState {
   /** Why the copy started over, for the receipt. */
   startOverReason: string | null = null;
   startOverCount = 0;
-  remainingBytes = 0;
-  etaMs: Interval | null = null;
   vmPausedAtUs: number | null = null;
   /** The VM was already paused before the migration reached the switchover. */
   staysPaused = false;
