@@ -34,8 +34,6 @@ export const DEFAULT_MODE_THRESHOLDS: ModeThresholds = {
 export interface PathEstimate {
   readonly rttUs: MeasurementBounds;
   readonly bytesPerSec: MeasurementBounds;
-  readonly lossShare: number | null;
-  readonly jitterUs: number | null;
 }
 
 export interface ModeVerdict {
@@ -93,8 +91,6 @@ export class ModeClassifier {
         lowerBound: medianOf(({ bytesPerSec }) => bytesPerSec.lowerBound),
         upperBound: medianOf(({ bytesPerSec }) => bytesPerSec.upperBound),
       },
-      lossShare: medianOf(({ lossShare }) => lossShare),
-      jitterUs: medianOf(({ jitterUs }) => jitterUs),
     };
   }
 
@@ -125,7 +121,7 @@ export class ModeClassifier {
  * measurements are too imprecise to rule out the `current` mode or to confirm one.
  */
 export function classifyPath(
-  { rttUs, bytesPerSec }: Pick<PathEstimate, 'rttUs' | 'bytesPerSec'>,
+  { rttUs, bytesPerSec }: PathEstimate,
   current: LinkMode,
   thresholds: ModeThresholds,
 ): LinkMode | null {

@@ -17,7 +17,6 @@ export interface PathSample {
   readonly bytesPerSec: MeasurementBounds;
   /** The share of sent segments that were retransmitted. */
   readonly lossShare: number | null;
-  readonly jitterUs: number | null;
 }
 
 export interface PathMeterInput {
@@ -75,7 +74,6 @@ export class PathMeter {
       bytesPerSec:
         ackedBytes === 0 ? UNKNOWN_BOUNDS : bandwidthBounds(input, last, ackedBytes, isSaturated),
       lossShare: sentSegments > 0 ? Math.max(0, resentSegments) / sentSegments : null,
-      jitterUs: ackedBytes > 0 ? facts.rttVarUs : null,
     };
   }
 

@@ -23,7 +23,7 @@ function sampleOf(
   rttUs: MeasurementBounds,
   bytesPerSec: MeasurementBounds,
 ): PathSample {
-  return { atUs, rttUs, bytesPerSec, lossShare: null, jitterUs: null };
+  return { atUs, rttUs, bytesPerSec, lossShare: null };
 }
 
 test('a low-latency, fast path is classed as datacenter, a distant or slow one as internet, others as hybrid', () => {
