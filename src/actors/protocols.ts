@@ -7,7 +7,6 @@ import type { HostFigures } from '../ports/group/host-record.ts';
 import type { HostSigner } from '../ports/group/host-signer.ts';
 import type { Ownership } from '../ports/group/ownership.ts';
 import type { Random } from '../ports/random.ts';
-import type { Storage } from '../ports/storage.ts';
 import type { AppliedLog } from './consensus/applied-log.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
 import type { PeerEvent } from './router.ts';
@@ -31,7 +30,6 @@ export interface ProtocolDependencies {
   readonly self: string;
   readonly clock: Clock;
   readonly random: Random;
-  readonly storage: Storage;
   readonly ownership: Ownership;
   readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners' | 'status'>;
   readonly view: NodeView;

@@ -182,8 +182,8 @@ function spawnActors(
   for (const { routePrefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: routePrefix, to: routePrefix, body });
-    const { random, storage, hostSigner, figures } = dependencies;
-    const shared = { self: options.id, random, storage, ownership, view, hostSigner, figures };
+    const { random, hostSigner, figures } = dependencies;
+    const shared = { self: options.id, random, ownership, view, hostSigner, figures };
     const group = {
       bootCount,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),

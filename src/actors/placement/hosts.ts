@@ -34,10 +34,6 @@ export class HostTable {
     this.#linkedPeers.add(peer);
   }
 
-  get linked(): ReadonlySet<string> {
-    return this.#linkedPeers;
-  }
-
   onLinkDown(peer: string): void {
     this.#linkedPeers.delete(peer);
     this.#openQueryIdByPeer.delete(peer);

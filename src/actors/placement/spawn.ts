@@ -40,7 +40,6 @@ export interface SpawnedPlacement {
   readonly plans: PlanTable;
   readonly rules: Shelf<VmRules>;
   readonly drains: Drains;
-  readonly history: MigrationHistory;
   readonly rates: LinkRates;
 }
 
@@ -88,7 +87,7 @@ export function spawnPlacement(
     }),
   );
   router.register(PLACEMENT_ROUTE_PREFIX, actor, 'lose');
-  return { actor, ownFacts, plans, rules, drains, history, rates };
+  return { actor, ownFacts, plans, rules, drains, rates };
 }
 
 /** Fails if the VM's rules forbid the migration. Without rules to obey, it completes at once. */

@@ -61,10 +61,6 @@ export class ModeGovernor {
     this.#limits = limits;
   }
 
-  get mode(): LinkMode {
-    return this.#mode;
-  }
-
   decide(
     nowUs: number,
     ownPreference: ModePreference,

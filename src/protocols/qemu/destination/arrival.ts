@@ -15,7 +15,6 @@ import type {
   ArrivalFailure,
   ArrivalInput,
   ArrivalOptions,
-  ArrivalPhase,
 } from './arrival-types.ts';
 import { onPostcopyFailure, onPostcopyStartTimeout, repeatContIfCompleted } from './postcopy.ts';
 import {
@@ -32,10 +31,6 @@ export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
 
   constructor(options: ArrivalOptions) {
     this.#state = new ArrivalState(options);
-  }
-
-  get phase(): ArrivalPhase {
-    return this.#state.phase.current;
   }
 
   step(input: ArrivalInput): readonly AnyArrivalEffect[] {
