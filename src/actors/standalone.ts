@@ -32,7 +32,6 @@ export interface StandaloneReplicaOptions {
   readonly listen: HostPort;
   /** Created if missing. Only one process may use it at a time. */
   readonly dataDir: string;
-  readonly onFatal?: (error: Error) => void;
 }
 
 export interface StandaloneReplicaDependencies {
@@ -61,14 +60,11 @@ export async function startStandalone(
   options: StandaloneReplicaOptions,
   spawn: (dependencies: StandaloneReplicaDependencies) => Promise<ActorRef<ReplicaCommand>>,
 ): Promise<StandaloneMember> {
-  const { dataDir, identity, peers, onFatal } = options;
+  const { dataDir, identity, peers } = options;
   await mkdir(dataDir, { recursive: true, mode: 0o700 });
   const lock = await lockDataDirectory(dataDir);
   const disk = new NodeDisk(dataDir);
-  const host = createNactHost({
-    clock: systemClock(),
-    ...(onFatal === undefined ? {} : { onFatal }),
-  });
+  const host = createNactHost({ clock: systemClock() });
   const close = async (): Promise<void> => {
     await new Promise<void>((resolve) => host.shutdown(resolve));
     await toPromise<void>((done) => disk.close(done));

@@ -25,8 +25,8 @@ export function freePorts(count: number): Promise<readonly number[]> {
 }
 
 /** Returns a free port that this function will not give to any other caller, in any process. */
-export function freePort(triesLeft: number = TRIES_PER_PORT): Promise<number> {
-  return reserveFreePortRange(1, triesLeft);
+export function freePort(): Promise<number> {
+  return reserveFreePortRange(1);
 }
 
 /** Returns the first of `count` consecutive ports; see `freePort`. */

@@ -24,8 +24,8 @@ export interface MappedFile {
 }
 
 /** The bytes allocated in a QEMU's shared RAM files. 0 when the RAM is private or the process is gone. */
-export function allocatedSharedRamBytes(pid: number, root: string = '/'): number {
-  return nullOnError(() => allocatedBytes(sharedFiles(pid, root)) ?? 0) ?? 0;
+export function allocatedSharedRamBytes(pid: number): number {
+  return nullOnError(() => allocatedBytes(sharedFiles(pid)) ?? 0) ?? 0;
 }
 
 /** The bytes allocated in these files. Null if one of the paths no longer leads to its file. */

@@ -1,7 +1,7 @@
 /** Parses input with a zod schema, and says what is wrong with it in an operator's words. */
 import type { z } from 'zod';
 import { assert } from '../assert.ts';
-import { DwcpError, type ErrorCode } from '../errors.ts';
+import { DwcpError } from '../errors.ts';
 import { describeInvalid, formatValue } from './invalid.ts';
 
 export const PARSE_OPTIONS = {
@@ -17,22 +17,17 @@ export const PARSE_OPTIONS = {
  * Returns the parsed value. Otherwise throws a `DwcpError` that names the value and what is allowed.
  * It calls the whole `what`, and a field by its path.
  */
-export function validateInput<T>(
-  schema: z.ZodType<T>,
-  what: string,
-  value: unknown,
-  code: ErrorCode = 'ERR_DWCP_USAGE',
-): T {
+export function validateInput<T>(schema: z.ZodType<T>, what: string, value: unknown): T {
   const result = schema.safeParse(value, PARSE_OPTIONS);
   if (result.success) return result.data;
   const issue = mainIssueOf(result.error);
   const name = (typeof issue.path[0] === 'string' ? issue.path : [what, ...issue.path]).join('.');
   if (issue.code === 'unrecognized_keys') {
-    throw new DwcpError(code, `unknown key ${formatValue(issue.keys[0])} in ${name}`, {
+    throw new DwcpError('ERR_DWCP_USAGE', `unknown key ${formatValue(issue.keys[0])} in ${name}`, {
       hint: `Use only ${issue.message}.`,
     });
   }
-  throw new DwcpError(code, describeIssue(name, issue, value), {
+  throw new DwcpError('ERR_DWCP_USAGE', describeIssue(name, issue, value), {
     hint: `It must be ${issue.message}.`,
   });
 }
