@@ -14,7 +14,7 @@ function problemWhileReaching(peer: string): string | null {
   reporter.recordContact(peer, 0);
   const configuration = { voters: new Set([1, 2, 3]), votersOutgoing: new Set([1, 2]) };
   const raft = { configuration, leader: null } as unknown as RaftStatus;
-  return reporter.status(raft, 'running', { count: 0, bytes: 0 }, 0).problem;
+  return reporter.status(raft, 'running', { count: 0 }, 0).problem;
 }
 
 test('during a change of voters, the status reports no quorum unless the old voters have a majority too', () => {

@@ -204,7 +204,7 @@ test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a
     voters,
     status: { stuckReason: 'no primary' } as PbftStatus,
     missingVoters: [],
-    waiting: { count: 1, bytes: 1 },
+    waitingProposalCount: 1,
     isOwnKeyUnknown: false,
     haltReason: null,
   });

@@ -92,7 +92,6 @@ export interface ReplicaStatus {
   /** How many whole MiB a non-voter has of the snapshot that it is receiving. */
   readonly snapshotMibReceived?: number;
   readonly waitingProposalCount: number;
-  readonly waitingBytes: number;
   /** A human-readable reason why there is no leader, or null if there is one. */
   readonly problem: string | null;
 }

@@ -109,7 +109,7 @@ function statusOnlyEngine(
     voters: initialState.hosts.voters(),
     status: null,
     missingVoters: [],
-    waiting: { count: 0, bytes: 0 },
+    waitingProposalCount: 0,
     isOwnKeyUnknown: true,
     haltReason: null,
   });

@@ -18,7 +18,6 @@ export class PbftProposals {
   readonly #commandBytesMax: number;
   #lastRequestId = 0;
   #lastTakenRequestId = 0;
-  bytes = 0;
 
   constructor(batchBytes: number) {
     this.#commandBytesMax = batchBytes - REQUEST_OVERHEAD_BYTES;
@@ -44,7 +43,6 @@ export class PbftProposals {
     }
     this.#lastRequestId += 1;
     this.#proposals.set(this.#lastRequestId, proposal);
-    this.bytes += proposal.command.length;
     return true;
   }
 
@@ -103,7 +101,6 @@ export class PbftProposals {
 
   #removeProposal(id: number): Proposal | null {
     const proposal = this.#proposals.get(id) ?? null;
-    if (proposal !== null) this.bytes -= proposal.command.length;
     this.#proposals.delete(id);
     return proposal;
   }

@@ -446,7 +446,7 @@ class PbftReplica {
       group,
       self,
       voters: this.#voters,
-      waiting: this.#proposals,
+      waitingProposalCount: this.#proposals.count,
       status: this.#runningPbft?.pbft.status() ?? null,
       missingVoters:
         this.#runningPbft === null

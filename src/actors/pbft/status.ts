@@ -18,14 +18,14 @@ export interface PbftStatusInputs {
   readonly status: PbftStatus | null;
   /** Voters without a link to this host. During bootstrap, voters whose keys are still unknown. */
   readonly missingVoters: readonly string[];
-  readonly waiting: { readonly count: number; readonly bytes: number };
+  readonly waitingProposalCount: number;
   /** The cluster does not know this host's current voting key. */
   readonly isOwnKeyUnknown: boolean;
   readonly haltReason: string | null;
 }
 
 export function pbftStatus(dependencies: PbftStatusInputs): ReplicaStatus {
-  const { group, self, voters, status, missingVoters, haltReason, waiting } = dependencies;
+  const { group, self, voters, status, missingVoters, haltReason } = dependencies;
   const problem = haltReason ?? problemOf(dependencies);
   const term = status?.clusterActiveView ?? status?.view ?? 0;
   const leader = problem === null ? (voters[primaryOf(term, voters.length) - 1] ?? null) : null;
@@ -41,8 +41,7 @@ export function pbftStatus(dependencies: PbftStatusInputs): ReplicaStatus {
     missing: missingVoters,
     commitIndex: applied,
     appliedIndex: applied,
-    waitingProposalCount: waiting.count,
-    waitingBytes: waiting.bytes,
+    waitingProposalCount: dependencies.waitingProposalCount,
     problem,
   };
 }

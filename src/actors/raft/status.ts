@@ -41,7 +41,7 @@ export class ReplicaStatusReporter {
   status(
     raft: RaftStatus,
     phase: ReplicaStatus['phase'],
-    waiting: { readonly count: number; readonly bytes: number },
+    waiting: { readonly count: number },
     nowUs: number,
   ): ReplicaStatus {
     const { group, self } = this.#options;
@@ -70,7 +70,6 @@ export class ReplicaStatusReporter {
       commitIndex: raft.commitIndex,
       appliedIndex: raft.appliedIndex,
       waitingProposalCount: waiting.count,
-      waitingBytes: waiting.bytes,
       problem: problemOf(phase, raft, voterSets.map(hostNamesOf), missing),
     };
   }

@@ -398,7 +398,6 @@ class Follower {
       appliedIndex,
       snapshotMibReceived: Math.floor((this.#snapshotDownload?.receivedBytes ?? 0) / 2 ** 20),
       waitingProposalCount: this.#proposals.count,
-      waitingBytes: this.#proposals.bytes,
       problem: this.#describeProblem(),
     };
   }
