@@ -116,3 +116,14 @@ export function replicaStoppedError(group: string): DwcpError {
     hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',
   });
 }
+
+export function commandTooLargeError(bytes: number, maxBytes: number): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${maxBytes}`,
+    {
+      hint: 'Make the request smaller, for example by shortening a VM definition.',
+      isRetryable: false,
+    },
+  );
+}

@@ -17,6 +17,7 @@ import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { Parsed } from '../../util/input/json.ts';
 import { call, type Steps } from '../../util/steps.ts';
+import { randomHex } from '../ids.ts';
 import { RejoinNeededError } from './cluster-errors.ts';
 import {
   readStoredClusterState,
@@ -132,7 +133,7 @@ export function* recordAgentBoot(
   }
   const nonce = buildStartNonce(
     membership.cluster.introduction.directoryId,
-    toHex(random.bytes(NONCE_BYTES)),
+    randomHex(random, NONCE_BYTES),
   );
   const nextBoot = { bootCount: bootCount + 1, nonce };
   const cluster = withAgentStart(membership.cluster, nextBoot);
@@ -242,7 +243,7 @@ function parseOwnerState(
     }),
     isExcluded: isStored(EXCLUDED_KEY),
     isDismissed: isStored(HOST_DISMISSED_KEY),
-    cluster: readStoredClusterState(records, () => toHex(random.bytes(DIRECTORY_ID_BYTES))),
+    cluster: readStoredClusterState(records, () => randomHex(random, DIRECTORY_ID_BYTES)),
   };
 }
 
@@ -254,8 +255,4 @@ export function hostRemovedError(host: string): DwcpError {
       hint: `To let it join again, run "dwcp host rejoin" on it, or start it with an empty data directory. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
     },
   );
-}
-
-function toHex(bytes: Uint8Array): string {
-  return [...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join('');
 }

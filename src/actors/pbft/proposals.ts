@@ -2,6 +2,7 @@
 
 import type { Command } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { commandTooLargeError } from '../consensus/messages.ts';
 
 interface Proposal {
   readonly command: Uint8Array;
@@ -79,16 +80,7 @@ export class PbftProposals {
   #refusal({ length }: Uint8Array, waiting: number): DwcpError | null {
     // Refuse an oversized command here. Every replica would reject it, which would block all later
     // commands from this host.
-    if (length > this.#commandBytesMax) {
-      return new DwcpError(
-        'ERR_DWCP_LIMIT',
-        `cannot write to the cluster log: a command of ${length} bytes is too large: the limit is ${this.#commandBytesMax}`,
-        {
-          hint: 'Make the request smaller, for example by shortening a VM definition.',
-          isRetryable: false,
-        },
-      );
-    }
+    if (length > this.#commandBytesMax) return commandTooLargeError(length, this.#commandBytesMax);
     if (waiting < WAITING_PROPOSALS_MAX) return null;
     return new DwcpError(
       'ERR_DWCP_LIMIT',

@@ -22,6 +22,7 @@ import type { Command } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { areBytesEqual } from '../../util/equal-bytes.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { commandTooLargeError } from '../consensus/messages.ts';
 import type { ProposalLimits } from './options.ts';
 import type { ForwardRejectionCode } from './wire.ts';
 
@@ -93,7 +94,7 @@ export class ReplicaProposals {
   add(command: Uint8Array, deadlineUs: number | null, done: Completion<Uint8Array>): void {
     const { waiting, waitingBytes } = this.#limits;
     if (command.length > this.#commandBytesMax) {
-      return done(failed(tooLargeError(command.length, this.#commandBytesMax)));
+      return done(failed(commandTooLargeError(command.length, this.#commandBytesMax)));
     }
     if (this.#pendingCount >= waiting || this.#bytes + command.length > waitingBytes) {
       const message = `the request was refused: too many earlier requests (${this.#pendingCount}, with ${this.#bytes} bytes) are waiting for the cluster to confirm them`;
@@ -286,7 +287,9 @@ export class ReplicaProposals {
     if (proposal === undefined) return;
     if (code === 'tooLarge') {
       this.#end(requestId, proposal);
-      return proposal.done(failed(tooLargeError(proposal.command.length, this.#commandBytesMax)));
+      return proposal.done(
+        failed(commandTooLargeError(proposal.command.length, this.#commandBytesMax)),
+      );
     }
     proposal.sentUs = null;
     this.#hasUnsentProposals = true;
@@ -369,17 +372,6 @@ const TOO_MANY_REQUESTS_HINT =
 
 function hasExpired({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
   return !isOver && deadlineUs !== null && deadlineUs <= nowUs;
-}
-
-function tooLargeError(bytes: number, maxBytes: number): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_LIMIT',
-    `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${maxBytes}`,
-    {
-      hint: 'Make the request smaller, for example by shortening a VM definition.',
-      isRetryable: false,
-    },
-  );
 }
 
 /** Converts a timeout to a deadline. Null means no deadline. */

@@ -32,7 +32,8 @@ import { Causes } from './causes.ts';
 import { MigrationFlagTracker } from './migration-flag-tracker.ts';
 import { LocalVmProblems } from './vm-problems.ts';
 
-const PHASES_AFTER_FREEZE: ReadonlySet<MigrationStatus['phase']> = new Set([
+/** In these phases of an outgoing migration, the VM may already belong to the destination. */
+export const PHASES_AFTER_FREEZE: ReadonlySet<MigrationStatus['phase']> = new Set([
   'committing',
   'postcopy',
   'verifying',

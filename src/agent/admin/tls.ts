@@ -9,9 +9,12 @@ import { DwcpError } from '../../util/errors.ts';
 
 export class AdminServerCredentials extends ServerCredentials {
   constructor(credentials: Credentials) {
-    super({ requestCert: true, rejectUnauthorized: true }, secureContextOptionsOf(credentials));
+    super(
+      { requestCert: true, rejectUnauthorized: true },
+      secureContextOptionsOf(credentials.identity),
+    );
     credentials.onChange(() =>
-      this.updateSecureContextOptions(secureContextOptionsOf(credentials)),
+      this.updateSecureContextOptions(secureContextOptionsOf(credentials.identity)),
     );
   }
 
@@ -21,7 +24,7 @@ export class AdminServerCredentials extends ServerCredentials {
 }
 
 /** Without the CRL: each call is checked against it, so that a refusal can say why. */
-function secureContextOptionsOf({ identity }: Credentials): SecureContextOptions {
+function secureContextOptionsOf(identity: NodeIdentity): SecureContextOptions {
   return {
     ca: identity.authorityPem,
     cert: identity.certificatePem,
@@ -34,12 +37,7 @@ export function clientCredentials(
   identity: NodeIdentity,
   expectedNode: string | null,
 ): ChannelCredentials {
-  const context = createSecureContext({
-    ca: identity.authorityPem,
-    cert: identity.certificatePem,
-    key: identity.privateKeyPem,
-    minVersion: 'TLSv1.3',
-  });
+  const context = createSecureContext(secureContextOptionsOf(identity));
   return ChannelCredentials.createFromSecureContext(context, {
     checkServerIdentity: (_host, certificate) => {
       const name = nodeIdOf(new X509Certificate(certificate.raw));

@@ -1,5 +1,6 @@
 /** Converts pino's JSON log lines to sentences, for a terminal, a file or the journal. */
 import { levels } from 'pino';
+import { isJsonObject, readJson } from '../../util/input/json.ts';
 
 /** Fields that are not listed in the parentheses after a sentence. */
 const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
@@ -77,12 +78,8 @@ function formatLogMessage({ vm, msg, err, hint, ...rest }: Record<string, unknow
 }
 
 function parseLogRecord(line: string): Record<string, unknown> | null {
-  try {
-    const record = JSON.parse(line) as Record<string, unknown> | null;
-    return typeof record === 'object' && record !== null && 'level' in record ? record : null;
-  } catch {
-    return null;
-  }
+  const record = readJson(line);
+  return isJsonObject(record) && 'level' in record ? record : null;
 }
 
 /** A coded error is shown with its hint. Any other error is shown with its stack. */

@@ -1,21 +1,14 @@
 /** The time for which one VM runs on this host, and the `run` handlers that follow it. */
-import type { GuestStatus, MigrationPhase } from '../../../api.ts';
+import type { GuestStatus } from '../../../api.ts';
 import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
+import { PHASES_AFTER_FREEZE } from '../../view/view.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import { handlerFailedError } from '../guarded.ts';
 import type { Registration } from './registration.ts';
 import type { HandlerAbortSignals } from './signals.ts';
 
 export type HostStateSources = Pick<ProtocolDependencies, 'self' | 'view' | 'ownership'>;
-
-/** In these phases of an outgoing migration, the VM may already belong to the destination. */
-const SWITCHOVER_PHASES: ReadonlySet<MigrationPhase> = new Set([
-  'committing',
-  'postcopy',
-  'verifying',
-  'outcomeUnknown',
-]);
 
 /** The VM's process, unless there is none or the log has given the VM to another host. */
 export function residentGuestOf(
@@ -35,7 +28,7 @@ export function isFrozen({ name, state }: GuestStatus, { view }: HostStateSource
     .unfinishedMigrations()
     .some(
       ({ guest, side, phase }) =>
-        guest === name && side === 'source' && SWITCHOVER_PHASES.has(phase),
+        guest === name && side === 'source' && PHASES_AFTER_FREEZE.has(phase),
     );
 }
 
