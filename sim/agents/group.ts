@@ -35,7 +35,6 @@ const START_AGAIN_US: readonly [number, number] = [300_000, 3_000_000];
 /** One member's state since it last booted. */
 export interface Member extends SpawnedOwner {
   readonly application: Application;
-  readonly incarnation: number;
   status: ReplicaStatus | null;
   appliedIndex: number;
 }
@@ -175,7 +174,7 @@ export class SimGroup {
       },
     });
     if (application === null) return;
-    member = { ...spawned, application, incarnation, status: null, appliedIndex: 0 };
+    member = { ...spawned, application, status: null, appliedIndex: 0 };
     this.#members.set(name, member);
     const seen = `${name}#${incarnation}`;
     spawned.ownership.onChange((vm, now) => this.epochs.changed(seen, vm, now));

@@ -191,10 +191,8 @@ export class GuestProcess implements GuestInstance {
     for (const tell of [...this.#exitListeners]) tell();
   }
 
-  /** Returns the function that unsubscribes. */
-  whenExited(tell: () => void): () => void {
+  whenExited(tell: () => void): void {
     this.#exitListeners.add(tell);
-    return () => this.#exitListeners.delete(tell);
   }
 
   /** Drops the listeners of an agent that ended. */

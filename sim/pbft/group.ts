@@ -35,8 +35,6 @@ export interface GroupOptions {
   readonly seed: number;
   readonly timing?: Partial<PbftTiming>;
   readonly limits?: Partial<PbftLimits>;
-  /** Lost messages per 10,000. */
-  readonly lossPermyriad?: number;
   readonly latencyUs?: { readonly min: number; readonly max: number };
   /** The messages that replace a core's message; null leaves the message unchanged. */
   readonly forge?: (from: Core, to: Core, message: Message) => readonly Message[] | null;
@@ -89,7 +87,8 @@ export class PbftGroup {
   nowUs = 0;
   /** Decides whether a message sent now is delivered. */
   isConnected: (from: Core, to: Core) => boolean = () => true;
-  lossPermyriad: number;
+  /** Lost messages per 10,000. */
+  lossPermyriad = 0;
   readonly #options: GroupOptions;
   readonly #events = new EventHeap<Event>();
   #order = 0;
@@ -98,7 +97,6 @@ export class PbftGroup {
   constructor(options: GroupOptions) {
     this.#options = options;
     this.random = new Xoshiro(`pbft group ${options.seed}`);
-    this.lossPermyriad = options.lossPermyriad ?? 0;
     this.cores = options.cores.map((member, index) => {
       const core = { index, member, bootCount: 0, isUp: false, records: [] } as unknown as Core;
       return Object.assign(core, {

@@ -5,7 +5,7 @@
 import { drawFeatures, type Feature } from '../operations/features.ts';
 import type { Scenario } from '../world/scenario.ts';
 import type { World } from '../world/world.ts';
-import { type OperationsOptions, operationsScenario } from './operations.ts';
+import { operationsScenario } from './operations.ts';
 
 /** Each of these has long sequences of its own, or rules protection out. */
 const LEFT_OUT: readonly Feature[] = [
@@ -32,9 +32,9 @@ function featuresOf(world: World): ReadonlySet<Feature> {
   return new Set([...drawn, 'sharedDisk', 'protection']);
 }
 
-export function failoverScenario({ onRun }: Pick<OperationsOptions, 'onRun'> = {}): Scenario<null> {
+export function failoverScenario(): Scenario<null> {
   return {
-    ...operationsScenario({ features: featuresOf, ...(onRun && { onRun }) }),
+    ...operationsScenario({ features: featuresOf }),
     name: 'failover',
     describe: 'protected VMs are parked, killed and taken over as their leases expire',
     probes: PROBES,
