@@ -2,10 +2,6 @@
  * `bench encoding`: runs the page pipeline, and each codec alone, on one thread. It encodes and
  * decodes synthetic data, real files and the memory of Linux guests, and checks every decoded page.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { withCleanUp } from '../src/lab/interruption.ts';
 import {
   encodeSample,
   type FingerprintTimings,
@@ -20,7 +16,7 @@ import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from 
 import { type Corpus, corpora, sampleImage } from './encoding-corpora.ts';
 import { benchDocument, formatFigure, sideResult } from './harness.ts';
 import { type ImageKind, memoryImage } from './memory-images.ts';
-import { killVms } from './migration/vm-directory.ts';
+import { withVmDirectory } from './migration/vm-directory.ts';
 import { resolveSettings } from './settings.ts';
 import { atLeast, atMost, median, pairwise } from './statistics.ts';
 
@@ -90,12 +86,7 @@ async function runEncodingBench(options: BenchRunOptions): Promise<BenchDocument
     results.push(...measureCorpus(corpus, settings, options, 'content'));
     if (corpus.name === 'random') results.push(measureFingerprint(corpus, settings, options));
   }
-  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-encoding-'));
-  const remove = (): void => {
-    killVms(directory);
-    rmSync(directory, { recursive: true, force: true });
-  };
-  await withCleanUp(remove, async () => {
+  await withVmDirectory(async (directory) => {
     const memoryBytes = parseBytes(settings.memory);
     for (const kind of settings.images.split(',').filter((each) => each !== '')) {
       const image = await memoryImage({ directory, kind: kind as ImageKind, memoryBytes });

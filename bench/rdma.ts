@@ -7,7 +7,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { rdmaPorts } from '../src/native.ts';
-import { DwcpError } from '../src/util/errors.ts';
+import { DwcpError, nullOnError } from '../src/util/errors.ts';
 import { formatBytes, parseBytes } from '../src/util/units.ts';
 import type { Bench, BenchResult, BenchRunOptions, Floor, Target } from './document.ts';
 import { benchDocument, type Contender, resultOf, runInTurns, sideResult } from './harness.ts';
@@ -140,11 +140,7 @@ function gidIndexOf(device: string, port: number, address: string): number | nul
 
 /** Reading the type of an entry that is not in use fails. */
 function typeOf(directory: string, index: string): string | null {
-  try {
-    return readFileSync(join(directory, 'gid_attrs/types', index), 'utf8').trim();
-  } catch {
-    return null;
-  }
+  return nullOnError(() => readFileSync(join(directory, 'gid_attrs/types', index), 'utf8').trim());
 }
 
 /** The port's line rate, or null for a software device, whose reported rate is meaningless. */

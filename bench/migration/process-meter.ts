@@ -1,7 +1,8 @@
 /** The processor time and private memory of the processes that take part in one migration. */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { readTextOrEmpty } from '../../src/hypervisors/process/find.ts';
 import { parseStat } from '../../src/hypervisors/process/stat.ts';
+import { HOST_FILES } from '../../src/system/host-files.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;
 const SAMPLE_EVERY_MS = 50;
@@ -145,7 +146,7 @@ export function totalCpuMs(times: CpuTimes): number {
 }
 
 function sampleThreads({ pid, threads }: Metered, isStart = false): void {
-  for (const id of threadIdsOf(pid)) {
+  for (const id of HOST_FILES.listDirectory(`/proc/${pid}/task`)) {
     const [nanoseconds = ''] = readTextOrEmpty(`/proc/${pid}/task/${id}/schedstat`).split(' ');
     if (nanoseconds === '') continue;
     const latestMs = Number(nanoseconds) / 1e6;
@@ -154,14 +155,6 @@ function sampleThreads({ pid, threads }: Metered, isStart = false): void {
       startMs: isStart ? latestMs : 0,
     };
     threads.set(id, { name, startMs, latestMs });
-  }
-}
-
-function threadIdsOf(pid: number): readonly string[] {
-  try {
-    return readdirSync(`/proc/${pid}/task`);
-  } catch {
-    return []; // The process has ended.
   }
 }
 

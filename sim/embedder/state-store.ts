@@ -15,6 +15,7 @@ import {
   type WrittenState,
 } from '../../src/ports/group/shared-state.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
+import { keyOf } from '../../src/protocols/sync/state/types.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -177,10 +178,6 @@ export class SimStateStore implements StateStore {
   #promise<T>(work: () => T): Promise<T> {
     return toPromise((done) => this.#later(done, work));
   }
-}
-
-function keyOf({ origin, name }: StateName): string {
-  return `${origin}@${name}`;
 }
 
 function regionFor({ storedBytes }: StateChunk): SimRegion {

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { readJson } from '../../src/util/input/json.ts';
 import { type Bug, patchOf } from './bug.ts';
 
 export interface Copy {
@@ -116,10 +117,6 @@ function runOrThrow(cwd: string, command: string, args: readonly string[]): void
 
 /** The bug that a replay file was recorded with; null for a replay of clean code. */
 export function bugOfReplay(text: string): string | null {
-  try {
-    const bug: unknown = (JSON.parse(text) as { readonly bug?: unknown } | null)?.bug;
-    return typeof bug === 'string' && /^[a-z0-9-]+$/.test(bug) ? bug : null;
-  } catch {
-    return null;
-  }
+  const bug = (readJson(text) as { readonly bug?: unknown } | null)?.bug;
+  return typeof bug === 'string' && /^[a-z0-9-]+$/.test(bug) ? bug : null;
 }

@@ -5,6 +5,7 @@ import { pipeline } from 'node:stream';
 import { parse, stringify } from 'yaml';
 import { AdminClient } from '../../../src/agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../../src/agent/config-file.ts';
+import { isJsonObject } from '../../../src/util/input/json.ts';
 import type { LabHost } from './host.ts';
 
 export type Settings = Readonly<Record<string, unknown>>;
@@ -57,11 +58,7 @@ export async function configureAgent(host: LabHost, settings: Settings): Promise
 }
 
 function merged(old: unknown, change: unknown): unknown {
-  if (!isSettings(old) || !isSettings(change)) return change;
+  if (!isJsonObject(old) || !isJsonObject(change)) return change;
   const entries = Object.entries(change).map(([key, value]) => [key, merged(old[key], value)]);
   return { ...old, ...Object.fromEntries(entries) };
-}
-
-function isSettings(value: unknown): value is Settings {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
