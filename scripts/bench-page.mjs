@@ -1,18 +1,7 @@
 // Renders saved outputs of `dwcp bench` as Markdown: each figure beside its peers
 // and its floor, with the missed targets first.
 
-/** The cases that form a curve. The pattern's group is the value on the x axis. */
-const PLOTS = {
-  transport: { axis: 'streams', pattern: /^tcp grid streams=(\d+) chunk=1\.0 MiB region=/ },
-  raft: {
-    axis: 'commits in flight',
-    pattern: /^embedded members=3 value=1\.0 KiB in-flight=(\d+): commits$/,
-  },
-  fleet: {
-    axis: 'hosts',
-    pattern: /^([\d,]+) simulated hosts, idle, per host: bytes of membership$/,
-  },
-};
+import { SECTIONS } from './bench-sections.mjs';
 
 const compact = new Intl.NumberFormat('en-US', {
   notation: 'compact',
@@ -21,6 +10,19 @@ const compact = new Intl.NumberFormat('en-US', {
 /** The compact form of a thousand millions is "B", which would read as bytes. */
 const figure = (value) => compact.format(value).replace('B', 'G').replace('K', 'k');
 
+const MS_BY_UNIT = { us: 0.001, ms: 1 };
+
+/** A time gets the unit that suits it, and any other value is in the unit of its row. */
+function quantity(value, unit) {
+  const ms = value * MS_BY_UNIT[unit];
+  if (Number.isNaN(ms)) return figure(value);
+  if (ms >= 999.5) return `${figure(ms / 1000)} s`;
+  return ms >= 0.9995 ? `${figure(ms)} ms` : `${figure(ms * 1000)} µs`;
+}
+
+/** iperf3 runs with as many streams as its row, so all its runs share a column. */
+const columnOf = ({ name }) => name.replace(/ -P \d+/, '');
+
 export const row = (cells) => `| ${cells.join(' | ')} |`;
 
 export function circumstances({ cpu, cores, kernel, node = 'version not recorded' }, commit) {
@@ -28,7 +30,9 @@ export function circumstances({ cpu, cores, kernel, node = 'version not recorded
 }
 
 export function resultsPage(documents) {
-  return [...missedTargets(documents), ...documents.flatMap(benchmark)].join('\n');
+  const order = Object.keys(SECTIONS);
+  const sorted = documents.toSorted((a, b) => order.indexOf(a.name) - order.indexOf(b.name));
+  return [...missedTargets(sorted), ...sorted.flatMap(benchmark)].join('\n');
 }
 
 function missedTargets(documents) {
@@ -47,28 +51,44 @@ function missedTargets(documents) {
 }
 
 function benchmark({ name: bench, results, machine, commit }) {
-  const peers = [...new Set(results.flatMap((result) => result.peers.map(({ name }) => name)))];
-  const hasFloor = results.some(({ floor }) => floor !== null);
-  const titles = ['case', 'unit', 'dwcp', ...peers, ...(hasFloor ? ['floor'] : [])];
-  const cellsOf = (result) => {
-    const { case: name, unit, higherIsBetter, ours, floor } = result;
-    const others = peers.map((peer) => result.peers.find((each) => each.name === peer));
-    return [
-      name,
-      `${unit} ${higherIsBetter ? '↑' : '↓'}`,
-      spread(ours),
-      ...others.map((peer) =>
-        peer ? `${figure(peer.median)} (${figure(peer.ratio.median)}×)` : '',
-      ),
-      ...(hasFloor ? [floor ? `${figure(floor.value)}: ${floor.name}` : ''] : []),
-    ];
-  };
+  const { about, main, curve } = SECTIONS[bench];
+  const shown = results.filter((result) => main.test(result.case));
+  const rest = results.filter((result) => !shown.includes(result));
+  const folded = [
+    `<details><summary>${rest.length} more</summary>`,
+    '',
+    ...table(rest),
+    '</details>',
+    '',
+  ];
   return [
     `## ${bench}`,
     '',
+    about,
+    '',
+    ...(curve ? plot(results, curve) : []),
+    ...table(shown),
+    ...(rest.length > 0 ? folded : []),
     circumstances(machine, commit),
     '',
-    ...(bench in PLOTS ? plot(results, PLOTS[bench]) : []),
+  ];
+}
+
+function table(results) {
+  const columns = [...new Set(results.flatMap(({ peers }) => peers.map(columnOf)))];
+  const hasFloor = results.some(({ floor }) => floor !== null);
+  const titles = ['case', 'unit', 'dwcp', ...columns, ...(hasFloor ? ['floor'] : [])];
+  const cellsOf = ({ case: name, unit, higherIsBetter, ours, peers, floor }) => [
+    name,
+    `${unit in MS_BY_UNIT ? 'time' : unit} ${higherIsBetter ? '↑' : '↓'}`,
+    spread(ours, unit),
+    ...columns.map((column) => {
+      const peer = peers.find((each) => columnOf(each) === column);
+      return peer ? `${quantity(peer.median, unit)} (${figure(peer.ratio.median)}×)` : '';
+    }),
+    ...(hasFloor ? [floor ? `${quantity(floor.value, unit)}: ${floor.name}` : ''] : []),
+  ];
+  return [
     row(titles),
     `|---|---|${'--:|'.repeat(titles.length - 2)}`,
     ...results.map((result) => row(cellsOf(result))),
@@ -76,9 +96,10 @@ function benchmark({ name: bench, results, machine, commit }) {
   ];
 }
 
-function spread({ median, min, max, samples }) {
-  if (samples.length === 1) return `${figure(median)}, once`;
-  return `${figure(median)} (${figure(min)} to ${figure(max)})`;
+function spread({ median, min, max, samples }, unit) {
+  const [middle, least, most] = [median, min, max].map((value) => quantity(value, unit));
+  if (samples.length === 1) return `${middle}, once`;
+  return least === most ? middle : `${middle} (${least} to ${most})`;
 }
 
 function plot(results, { axis, pattern }) {
