@@ -3,16 +3,19 @@
 import type { VmOwnership } from '../../../src/ports/ownership/types.ts';
 import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import { startVerdict, type VmOffRecord } from '../../../src/protocols/ownership/custody.ts';
+import { Adopt } from '../../../src/protocols/vms/adoption.ts';
 import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
 import { CRASHES_PER_WINDOW_MAX, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../../src/protocols/vms/serve.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
+import { failed, succeeded } from '../../../src/util/errors.ts';
 import { memorySpec } from '../../operations/site/catalog.ts';
 import {
   type CoreFixture,
   type CoreRules,
+  failure,
   has,
   interfereDuring,
   OWNER,
@@ -36,6 +39,22 @@ function restartsOf({ known }: CoreFixture): string {
 }
 
 export const START_RULES: CoreRules = {
+  'a-failed-start-frees-only-its-own-run': (fresh) => {
+    for (const verdict of ['start', 'mayRun'] as const) {
+      const fixture = fresh();
+      const { vm: name, known, log } = fixture;
+      fixture.restartOn(SELF);
+      const adopt = new Adopt({ name, adoptsProcess: verdict === 'mayRun' }, known, () => verdict);
+      adopt.step({ type: 'begin' });
+      adopt.step({ type: 'answered', outcome: succeeded({ ok: true, vm: log.get(name) }) });
+      adopt.step({ type: 'rechecked', outcome: succeeded(undefined) });
+      const outcome = failed(failure('ERR_DWCP_GUEST_FAILED').error);
+      fixture.expect(
+        has(adopt.step({ type: 'opened', outcome }), 'unregister') === (verdict === 'start'),
+        'a failed start must free the name of a VM that was off, and of no other',
+      );
+    }
+  },
   'a-boot-needs-proof-of-off': (fresh) => {
     const fixture = fresh();
     const { vm, log } = fixture;

@@ -47,6 +47,9 @@ const BUGS: Record<string, readonly Bug[]> = {
   'starts protocols/ownership/custody': [
     ['a-boot-needs-proof-of-off', 'history?.ranEpoch === entry.epoch'],
   ],
+  'starts protocols/vms/adoption': [
+    ['a-failed-start-frees-only-its-own-run', '!this.#isKnownOff ||', ''],
+  ],
   'starts protocols/vms/boot': [
     ['a-boot-looks-again', 'knowledge.bootInputsVersion(vm) === plan.version', 'true'],
   ],
