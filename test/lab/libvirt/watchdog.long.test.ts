@@ -50,7 +50,13 @@ async function startProtected(lab: LibvirtCluster, vm: string): Promise<void> {
   if (!lab.host('a').isOn) await lab.powerOn('a');
   // libvirt probes QEMU again under a new kernel, for longer than a start may take.
   await lab.host('a').virsh('domcapabilities');
-  await lab.dwcp('b', 'vm', 'start', vm, '--on', 'a');
+  // An emulated host can need longer for a start than its peer waits, and still carries it out.
+  await lab
+    .dwcp('b', 'vm', 'start', vm, '--on', 'a')
+    .catch(({ message }) => assert.match(message, /"a" does not answer/));
+  const runsOnA = async () =>
+    RegExp(`^${vm} +running +a `, 'm').test(await lab.dwcp('b', 'vm', 'list', '--all'));
+  await until(runsOnA, `${vm} runs on a`, { ...SLOW, everyMs: 2000, seen: () => lab.journals() });
   await writes(vm, 2);
   assert.match(await lab.dwcp('b', 'vm', 'protect', vm), /^\w+ is protected on a/);
 }
