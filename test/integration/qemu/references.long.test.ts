@@ -40,13 +40,11 @@ test('the destination reads pages that match a copied disk from its copy, on bot
     const { qmpPath } = await startByHand(cluster, args);
     await a.startGuest('qemu', 'vm', { qmpPath });
     await watch.ready();
-    // The way back has no disk to send, so the link's first two seconds, for which it is measured
-    // alone, carry memory.
-    for (const [from, to, dataPath, maxBandwidth] of [
-      [a, 'b', 'stream', 2 * MIB],
-      [b, 'a', 'direct', MIB / 2],
+    for (const [from, to, dataPath] of [
+      [a, 'b', 'stream'],
+      [b, 'a', 'direct'],
     ] as const) {
-      const options = { to, disks: 'copy', maxBandwidth, maxDowntimeMs: 5_000 } as const;
+      const options = { to, disks: 'copy', maxBandwidth: 2 * MIB, maxDowntimeMs: 5_000 } as const;
       const receipt = await from.migrate('vm', options, () => {});
       assert.deepEqual([receipt.memory, receipt.verified], [dataPath, true]);
       assert.ok(receipt.referencedBytes > 8 * MIB, JSON.stringify(receipt));

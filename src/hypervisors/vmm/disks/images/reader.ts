@@ -115,7 +115,7 @@ export class NbdReader implements DiskReader {
     try {
       if (wantedBlocks.kind !== 'dirty' && this.#blockHashReceiver !== null) {
         const hashes = await readUntilSurveyed(reader, this.#blockHashReceiver);
-        if (wantedBlocks.kind === 'none') return;
+        if (wantedBlocks.kind === 'none') return await readAheadWhile(reader, () => true);
         await reader.compareWith({ secret, ...hashes });
       }
       for (let scannedBytes = batchBytes; scannedBytes >= batchBytes; ) {
@@ -151,15 +151,16 @@ async function readUntilSurveyed(
   reader: NativeDiskReader,
   receiver: DiskSurveyReceiver,
 ): ReturnType<DiskSurveyReceiver['awaitComplete']> {
-  const stepBytes = READ_BATCH_SIZING.min;
   let isWaiting = true;
   const survey = receiver.awaitComplete().finally(() => {
     isWaiting = false;
   });
-  const readAhead = async (): Promise<void> => {
-    for (let bytes = 0; isWaiting && bytes < READ_AHEAD_BYTES_MAX; bytes += stepBytes)
-      if ((await reader.readAhead(stepBytes)) < stepBytes) return;
-  };
-  const [hashes] = await Promise.all([survey, readAhead()]);
+  const [hashes] = await Promise.all([survey, readAheadWhile(reader, () => isWaiting)]);
   return hashes;
+}
+
+async function readAheadWhile(reader: NativeDiskReader, isWanted: () => boolean): Promise<void> {
+  const stepBytes = READ_BATCH_SIZING.min;
+  for (let bytes = 0; isWanted() && bytes < READ_AHEAD_BYTES_MAX; bytes += stepBytes)
+    if ((await reader.readAhead(stepBytes)) < stepBytes) return;
 }
