@@ -64,7 +64,7 @@ export function refusalToStartProcess(
   wasPrepared = false,
 ): DwcpError | null {
   if (plan.type === 'stayStopped') return refusalToStayStopped(vm, plan, knowledge);
-  const canPlanBeOverruled = plan.type === 'boot' || wasPrepared;
+  const canPlanBeOverruled = plan.type !== 'adopt' || wasPrepared;
   const refusal = canPlanBeOverruled ? overruledStartRefusal(vm, plan, knowledge) : null;
   if (refusal !== null || plan.type === 'adopt') return refusal;
   if (plan.type === 'expectDomain') return domainStartRefusal(vm, knowledge);

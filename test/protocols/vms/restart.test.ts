@@ -315,3 +315,9 @@ test('a VM that is slow to start does not block other restarts, and is not start
   assert.equal(started({ ...poll, nowUs: 60 * SECOND }), 'y');
   assert.equal(started({ ...tried, vm: 'x' }), '');
 });
+
+test('a virsh start is refused if its host begins to shut down while the VM is registered', () => {
+  const known = { ...new Scene().known, isShuttingDown: () => true };
+  const plan = { type: 'expectDomain', isCancellableByStop: false } as const;
+  assert.match(refusalToStartProcess('x', plan, known)?.message ?? '', /shutting down/);
+});
