@@ -5,6 +5,7 @@ import {
   fsyncSync,
   openSync,
   renameSync,
+  rmSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
@@ -29,9 +30,15 @@ export function replaceFile(
   text: string,
   { mode = 0o666, isDurable = false, temporaryPath = `${path}.new` } = {},
 ): void {
-  writeFileSync(temporaryPath, text, { mode });
-  if (isDurable) syncPath(temporaryPath);
-  renameOver(temporaryPath, path);
+  // A file that is already there would keep its mode, and a link would be followed.
+  rmSync(temporaryPath, { force: true });
+  try {
+    writeFileSync(temporaryPath, text, { mode, flag: 'wx', flush: isDurable });
+    renameOver(temporaryPath, path);
+  } catch (error) {
+    rmSync(temporaryPath, { force: true });
+    throw error;
+  }
   if (isDurable) syncPath(dirname(path));
 }
 

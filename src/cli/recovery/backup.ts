@@ -1,6 +1,7 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. */
-import { existsSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { DwcpError } from '../../util/errors.ts';
+import { replaceFile } from '../../util/replace-file.ts';
 import { formatCount } from '../../util/units.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { readText } from '../files.ts';
@@ -32,8 +33,8 @@ export function storeBackup(file: string, text: string, isCurrent: boolean): str
   if (earlier !== null && !isCurrent) refuseToReplace(file, text);
   const cluster = clusterOf(earlier ?? '');
   const keptFile = cluster && cluster !== clusterOf(text) ? `${file}.${cluster}` : undefined;
-  if (keptFile && earlier) replaceFile(keptFile, earlier);
-  replaceFile(file, text);
+  if (keptFile && earlier) writeBackup(keptFile, earlier);
+  writeBackup(file, text);
   return keptFile;
 }
 
@@ -44,7 +45,7 @@ function clusterOf(backup: string): string | undefined {
 
 function refuseToReplace(file: string, text: string): never {
   const otherFile = `${file}.no-quorum`;
-  replaceFile(otherFile, text);
+  writeBackup(otherFile, text);
   const what = `${file} was not replaced: there is no quorum, so this host may lack changes that it has`;
   throw new DwcpError('ERR_DWCP_NO_QUORUM', what, {
     hint: `What this host knows was saved in ${otherFile}. Back up again once there is a quorum.`,
@@ -83,13 +84,11 @@ export async function confirmRecoveredVms(
 }
 
 /** A failure leaves the previous backup whole. Only the owner may read it, as definitions can hold passwords. */
-function replaceFile(file: string, text: string): void {
-  const temporary = `${file}.${process.pid}.tmp`;
+function writeBackup(file: string, text: string): void {
+  const temporaryPath = `${file}.${process.pid}.tmp`;
   try {
-    writeFileSync(temporary, text, { mode: 0o600, flag: 'wx', flush: true });
-    renameSync(temporary, file);
+    replaceFile(file, text, { mode: 0o600, isDurable: true, temporaryPath });
   } catch (cause) {
-    rmSync(temporary, { force: true });
     const hint = 'Choose a file in a directory that exists and is writable by this user.';
     throw new DwcpError('ERR_DWCP_USAGE', `cannot write ${file}: ${String(cause)}`, {
       cause,
