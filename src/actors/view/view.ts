@@ -33,7 +33,7 @@ import { MigrationFlagTracker } from './migration-flag-tracker.ts';
 import { LocalVmProblems } from './vm-problems.ts';
 
 /** In these phases of an outgoing migration, the VM may already belong to the destination. */
-export const PHASES_AFTER_FREEZE: ReadonlySet<MigrationStatus['phase']> = new Set([
+const PHASES_AFTER_FREEZE: ReadonlySet<MigrationStatus['phase']> = new Set([
   'committing',
   'postcopy',
   'verifying',
@@ -154,7 +154,7 @@ export class NodeView {
   #showGuest(name: string): void {
     const polled = this.guests.get(name);
     if (polled === undefined) return;
-    const isFrozen = polled.state === 'running' && this.#isFrozenByMigration(name);
+    const isFrozen = polled.state === 'running' && this.isFrozenByMigration(name);
     const status: GuestStatus = isFrozen ? { ...polled, state: 'fenced' } : polled;
     const before = this.#shownGuests.get(name);
     this.#shownGuests.set(name, status);
@@ -166,7 +166,7 @@ export class NodeView {
     if (!isUnchanged) this.events$.next({ type: 'guest', guest: name, status });
   }
 
-  #isFrozenByMigration(vm: string): boolean {
+  isFrozenByMigration(vm: string): boolean {
     return [...this.migrations.values()].some(
       ({ guest, side, phase }) =>
         guest === vm && side === 'source' && PHASES_AFTER_FREEZE.has(phase),

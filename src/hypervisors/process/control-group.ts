@@ -4,6 +4,7 @@
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { nullOnError } from '../../util/errors.ts';
 import { allPids } from './find.ts';
 import { requestScope, wasBootedWithSystemd } from './systemd-scope.ts';
 
@@ -81,11 +82,7 @@ export function isInGuestScope(pid: number): boolean {
 }
 
 function readProcCgroupFile(pid: number | 'self'): string | null {
-  try {
-    return readFileSync(`/proc/${pid}/cgroup`, 'utf8');
-  } catch {
-    return null;
-  }
+  return nullOnError(() => readFileSync(`/proc/${pid}/cgroup`, 'utf8'));
 }
 
 /** Where cgroup v2 is mounted; null where it is not. */

@@ -6,8 +6,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { readTextOrEmpty } from './find.ts';
 import { watchProgress } from './progress.ts';
-import { type ProcessStat, parseStat } from './stat.ts';
+import { type ProcessStat, parseStat, readStat } from './stat.ts';
 
 export interface ProcessIdentity {
   readonly pid: number;
@@ -142,13 +143,7 @@ export function freeze(identity: ProcessIdentity, done: Completion<void>): void 
 
 /** Takes a thread's id too. */
 export function tracerPidOf(pid: number): string | null {
-  try {
-    return (
-      /^TracerPid:\s+([1-9]\d*)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? null
-    );
-  } catch {
-    return null;
-  }
+  return /^TracerPid:\s+([1-9]\d*)$/m.exec(readTextOrEmpty(`/proc/${pid}/status`))?.[1] ?? null;
 }
 
 /**
@@ -240,12 +235,4 @@ export function pollUntil(
     );
   };
   setImmediate(poll);
-}
-
-function readStat(path: string): ProcessStat | null {
-  try {
-    return parseStat(readFileSync(path, 'utf8'));
-  } catch {
-    return null;
-  }
 }

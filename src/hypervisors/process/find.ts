@@ -1,6 +1,7 @@
 /** Finds a running QEMU by an argument on its command line, and reads what `/proc` shows of it. */
 
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { nullOnError } from '../../util/errors.ts';
 import { readOrNull } from '../storage/failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
@@ -91,11 +92,7 @@ export function allPids(): readonly number[] {
 
 /** Reads a text file. Returns an empty string if it cannot be read. */
 export function readTextOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
+  return nullOnError(() => readFileSync(path, 'utf8')) ?? '';
 }
 
 /** Like {@link readTextOrEmpty}, for a caller that takes an empty string to mean that nothing is there. */

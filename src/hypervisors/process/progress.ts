@@ -1,7 +1,6 @@
 /** Tells a process that is slow from one that hangs, by its processor time and its memory. */
-import { readFileSync } from 'node:fs';
 import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../../ports/vmm/progress.ts';
-import { parseStat } from './stat.ts';
+import { readStat } from './stat.ts';
 
 interface ResourceUsage {
   readonly cpuTicks: number;
@@ -60,10 +59,5 @@ function hasProgressed(before: ResourceUsage, now: ResourceUsage): boolean {
 }
 
 function readResourceUsage(pid: number | null): ResourceUsage | null {
-  if (pid === null) return null;
-  try {
-    return parseStat(readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  } catch {
-    return null;
-  }
+  return pid === null ? null : readStat(`/proc/${pid}/stat`);
 }

@@ -1,4 +1,5 @@
 /** Parses `/proc/PID/stat` and `/proc/PID/task/TID/stat`, which proc(5) describes. */
+import { readTextOrEmpty } from './find.ts';
 
 export interface ProcessStat {
   readonly name: string;
@@ -22,4 +23,9 @@ export function parseStat(text: string): ProcessStat | null {
   if (state === undefined || !Number.isSafeInteger(startTicks)) return null;
   const name = text.slice(text.indexOf('(') + 1, nameEnd);
   return { name, state, cpuTicks: field(14) + field(15), startTicks, residentPages: field(24) };
+}
+
+/** Null if the file cannot be read, which does not prove that the process has ended. */
+export function readStat(path: string): ProcessStat | null {
+  return parseStat(readTextOrEmpty(path));
 }

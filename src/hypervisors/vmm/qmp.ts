@@ -8,7 +8,7 @@ import { connect, type Socket } from 'node:net';
 import { sockets } from '../../native.ts';
 import type { QmpEvent } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { isJsonObject } from '../../util/input/json.ts';
+import { isJsonObject, readJson } from '../../util/input/json.ts';
 import { toPromise } from '../../util/promised.ts';
 import { readToEndAfterBrokenPipe } from '../../util/read-to-end.ts';
 import { descriptorOf } from '../../util/socket-descriptor.ts';
@@ -193,8 +193,9 @@ export class Qmp {
   }
 
   private handleLine(line: string): void {
-    const message = parseObject(line);
-    if (message === null) this.fail(malformedReplyError(`not a JSON object: ${line.slice(0, 80)}`));
+    const message = readJson(line);
+    if (!isJsonObject(message))
+      this.fail(malformedReplyError(`not a JSON object: ${line.slice(0, 80)}`));
     else if ('QMP' in message) this.negotiateCapabilities();
     else if (typeof message['event'] === 'string') {
       const data = message['data'];
@@ -249,15 +250,6 @@ export class Qmp {
       setImmediate(done, failed(error));
     }
     this.pendingCommands.clear();
-  }
-}
-
-function parseObject(line: string): Readonly<Record<string, unknown>> | null {
-  try {
-    const value: unknown = JSON.parse(line);
-    return isJsonObject(value) ? value : null;
-  } catch {
-    return null;
   }
 }
 

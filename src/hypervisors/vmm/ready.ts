@@ -9,8 +9,7 @@ import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProcessIdentity } from '../process/control.ts';
-import { readTextOrEmpty } from '../process/find.ts';
-import { parseStat } from '../process/stat.ts';
+import { readStat } from '../process/stat.ts';
 
 export const READY_SOCKET_SUFFIX: string = '.ready';
 
@@ -80,7 +79,7 @@ function isStarting(pid: number): boolean {
     return false; // The connection attempt reports a process that is gone.
   }
   return threads.some((thread) => {
-    const stat = parseStat(readTextOrEmpty(`/proc/${pid}/task/${thread}/stat`));
+    const stat = readStat(`/proc/${pid}/task/${thread}/stat`);
     if (stat?.state !== 'R' && stat?.state !== 'D') return false;
     // The main thread counts as starting while it is busy. Any other thread does only if it has
     // used no CPU time yet, because a working vCPU may never sleep.

@@ -2,7 +2,6 @@
 import type { GuestStatus } from '../../../api.ts';
 import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
-import { PHASES_AFTER_FREEZE } from '../../view/view.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import { handlerFailedError } from '../guarded.ts';
 import type { Registration } from './registration.ts';
@@ -23,13 +22,7 @@ export function residentGuestOf(
 
 /** Whether the process is frozen for a switchover. That ends no stay, but none begins then. */
 export function isFrozen({ name, state }: GuestStatus, { view }: HostStateSources): boolean {
-  if (state !== 'running' && state !== 'paused') return true;
-  return view
-    .unfinishedMigrations()
-    .some(
-      ({ guest, side, phase }) =>
-        guest === name && side === 'source' && PHASES_AFTER_FREEZE.has(phase),
-    );
+  return (state !== 'running' && state !== 'paused') || view.isFrozenByMigration(name);
 }
 
 export interface ResidencyDependencies {
