@@ -33,9 +33,8 @@ export function* hangSharedStorage(op: Operator): Script {
       const host = op.hostOf(vm);
       if (host === undefined || host === to) return null;
       let outcome = yield* migrate(vm, host);
-      // An earlier fault may have left a file that dwcp does not overwrite: one without its record,
-      // or one that may hold the only copy of some writes.
-      const refusal = /written to (\S+): (?:the file exists|the VM ran with it)/;
+      // An earlier fault may have left a file that dwcp does not overwrite.
+      const refusal = /written to (\S+): .*name another target/i;
       const leftover = refusal.exec(errorTextOf(outcome))?.[1];
       if (leftover !== undefined) outcome = yield* migrate(vm, host, { vda: `${leftover}.new` });
       return outcome.ok

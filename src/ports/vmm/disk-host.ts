@@ -77,8 +77,8 @@ export type BlockSelection =
   /** Sends the blocks that this dirty bitmap of QEMU's NBD export marks as written. */
   | { readonly kind: 'dirty'; readonly bitmap: string }
   /**
-   * Sends nothing. It waits for the destination's hashes, and indexes the whole disk, so that
-   * identical memory pages can be sent as references to disk blocks.
+   * Sends nothing. It waits for the destination's hashes, and indexes the disk's first 64 GiB of
+   * data, so that identical memory pages can be sent as references to disk blocks.
    */
   | { readonly kind: 'none' };
 

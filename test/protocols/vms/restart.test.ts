@@ -316,8 +316,11 @@ test('a VM that is slow to start does not block other restarts, and is not start
   assert.equal(started({ ...tried, vm: 'x' }), '');
 });
 
-test('a virsh start is refused if its host begins to shut down while the VM is registered', () => {
-  const known = { ...new Scene().known, isShuttingDown: () => true };
-  const plan = { type: 'expectDomain', isCancellableByStop: false } as const;
-  assert.match(refusalToStartProcess('x', plan, known)?.message ?? '', /shutting down/);
+test('a virsh start is refused after a shutdown, a drain or a stop that comes while the VM is registered', () => {
+  const plan = { type: 'expectDomain', isCancellableByStop: true } as const;
+  const refusal = (known: Scene['known']) => refusalToStartProcess('x', plan, known)?.message ?? '';
+  const { known } = new Scene();
+  assert.match(refusal({ ...known, isShuttingDown: () => true }), /shutting down/);
+  assert.match(refusal({ ...known, isDrained: () => true }), /drained/);
+  assert.match(refusal(ended('stopped').known), /was stopped while it was starting/);
 });

@@ -24,7 +24,7 @@ import { DiskSurveyReceiver } from './survey.ts';
 const READ_BATCH_SIZING = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
 /** The data that the index has room for. A compressed image holds more than the space it uses. */
 const CONTENT_INDEX_SIZING = { min: 2 ** 30, perUsedByte: 4 };
-/** The data that is read ahead of a survey. Its hashes take 256 MiB. */
+/** The data that is read only to hash it: ahead of a survey, or to index a disk. Its hashes take 256 MiB. */
 const READ_AHEAD_BYTES_MAX = 64 * 2 ** 30;
 
 export class NbdReader implements DiskReader {
