@@ -9,7 +9,7 @@ const MANAGES_VMS = /^src\/(?:hypervisors|actors|system)\//;
 /** The modules that may use `node:fs`, by what they use it for. None may follow a VM's path with it. */
 const DIRECT_ACCESS = {
   '/proc, /sys and /dev, without following a link to a disk': `
-    process/control-group storage/image-files process/control process/progress
+    process/control-group storage/image-files process/control
     storage/calls system/host-figures libvirt/real/keeper qemu/checks/source
     qemu/checks/open-files qemu/network/configure qemu/network/devices
     process/find vmm/direct/touched-pages
