@@ -3,7 +3,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../util/errors.ts';
-import { replaceFile } from '../util/replace-file.ts';
+import { replaceFile, syncPath } from '../util/replace-file.ts';
 import { shell } from '../util/shell.ts';
 import type { Authority, NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
@@ -89,7 +89,8 @@ export function loadNode(files: IdentityFiles): NodeIdentity {
 export function saveFile(path: string, text: string, mode: number = 0o600): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    replaceFile(path, text, { mode, isDurable: true });
+    // An agent and a command may save the same file at once.
+    replaceFile(path, text, { mode, isDurable: true, temporaryPath: `${path}.${process.pid}.new` });
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {
@@ -102,7 +103,8 @@ export function saveFile(path: string, text: string, mode: number = 0o600): void
 
 function writePemFile(path: string, text: string, flag: 'w' | 'wx'): void {
   try {
-    writeFileSync(path, text, { mode: 0o600, flag, flush: true });
+    writeFileSync(path, text, { mode: 0o600, flag });
+    syncPath(path);
   } catch (cause) {
     const exists = (cause as NodeJS.ErrnoException).code === 'EEXIST';
     throw new DwcpError(

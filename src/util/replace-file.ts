@@ -1,6 +1,8 @@
 import {
+  accessSync,
   close,
   closeSync,
+  constants,
   existsSync,
   fsyncSync,
   openSync,
@@ -33,16 +35,22 @@ export function replaceFile(
   // A file that is already there would keep its mode, and a link would be followed.
   rmSync(temporaryPath, { force: true });
   try {
-    writeFileSync(temporaryPath, text, { mode, flag: 'wx', flush: isDurable });
+    writeFileSync(temporaryPath, text, { mode, flag: 'wx' });
+    if (isDurable) syncPath(temporaryPath);
     renameOver(temporaryPath, path);
   } catch (error) {
     rmSync(temporaryPath, { force: true });
     throw error;
   }
-  if (isDurable) syncPath(dirname(path));
+  // A directory that may be written but not read cannot be synced.
+  if (isDurable && attempt(() => accessSync(dirname(path), constants.R_OK)).ok)
+    syncPath(dirname(path));
 }
 
-/** Calls fsync on a file or directory, so that its content survives a power loss. */
+/**
+ * Calls fsync on a file or directory, so that its content survives a power loss. The `flush` option
+ * of a write is no substitute, because Node ignores it before 20.10.
+ */
 export function syncPath(path: string): void {
   const fd = openSync(path, 'r');
   try {

@@ -6,6 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentStatus } from '../../agent/admin/status-wire.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { syncPath } from '../../util/replace-file.ts';
 import { shell } from '../../util/shell.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import {
@@ -64,7 +65,8 @@ function startService(config: string) {
     if (existsSync(file) || existsSync(join(PACKAGED_UNIT_DIRECTORY, path))) continue;
     mkdirSync(dirname(file), { recursive: true });
     // systemd takes a unit that a power cut left empty as masked.
-    writeFileSync(file, text, { flush: true });
+    writeFileSync(file, text);
+    syncPath(file);
   }
   for (const args of [['daemon-reload'], ['enable', '--now', AGENT_UNIT]]) {
     const { status, stderr } = spawnSync('systemctl', args, { encoding: 'utf8' });

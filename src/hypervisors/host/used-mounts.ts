@@ -4,6 +4,7 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { syncPaths } from '../../native.ts';
 import { HOST_FILES, type HostFiles } from '../../system/host-files.ts';
 import { fileSystemTypesByMount } from '../../system/mount-table.ts';
 import { nullOnError } from '../../util/errors.ts';
@@ -48,7 +49,8 @@ export class UsedMounts {
       Math.max(0, MOUNTS_MAX - recordedMountPoints.length),
     )) {
       await mkdir(this.#directory, { recursive: true });
-      await writeFile(this.markerFileOf(mountPoint), '', { flush: true });
+      await writeFile(this.markerFileOf(mountPoint), '');
+      await syncPaths([this.markerFileOf(mountPoint)]);
     }
   }
 }

@@ -1,8 +1,9 @@
 /** Snapshots and checkpoints on a real host: libvirt's calls about them, and dwcp's own files. */
 
 import { rmSync, statSync } from 'node:fs';
-import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { syncPaths } from '../../../native.ts';
 import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
@@ -81,10 +82,10 @@ export function openSnapshotStore(directory: string): SnapshotStore {
   const write = async (path: string, json: string): Promise<void> => {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     // A snapshot holds the passwords of the domain's consoles.
-    await writeFile(`${path}.new`, json, { mode: 0o600, flush: true });
+    await writeFile(`${path}.new`, json, { mode: 0o600 });
+    await syncPaths([`${path}.new`]);
     await rename(`${path}.new`, path);
-    const parent = await open(directory);
-    await parent.sync().finally(() => parent.close());
+    await syncPaths([directory]);
   };
   return {
     has: (uuid) => {
