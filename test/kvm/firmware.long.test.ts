@@ -66,9 +66,12 @@ test(`a KVM VM with kvmclock migrates on the direct path ${MIGRATIONS} times, an
   skip,
 }, async (t) => {
   const nodes = await withVm(t);
-  for (let count = 0; count < MIGRATIONS; count += 1) {
+  for (let count = 1; count <= MIGRATIONS; count += 1) {
     const { memory, memoryReason } = await migrated(nodes);
     assert.deepEqual([memory, memoryReason], ['direct', null]);
+    // After a failure, this tells how far the run got, and whether it was slowing down.
+    if (count % 10 === 0)
+      t.diagnostic(`${count} migrations after ${Math.round(process.uptime())} s`);
   }
   await nodes.countsOn(LAP_TICKS);
 });
