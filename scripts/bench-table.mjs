@@ -211,11 +211,15 @@ function documentsIn(path) {
 
 function mergeHeadline(documents) {
   const cases = new Map(
-    documents.flatMap(({ commit, results }) =>
-      results.map((result) => [result.case.split(':')[0], { commit, result }]),
+    documents.flatMap(({ commit, machine, results }) =>
+      results.map((result) => [result.case.split(':')[0], { commit, cpu: machine.cpu, result }]),
     ),
   );
   const kept = [...cases.values()];
+  // The tables name one machine for all cases.
+  const cpus = new Set(kept.map(({ cpu }) => cpu));
+  if (cpus.size > 1)
+    throw new Error(`the cases ran on ${[...cpus].join(' and ')}: measure all of them on one`);
   const commit = [...new Set(kept.flatMap((each) => each.commit.split(', ')))].join(', ');
   save(SAVED, { ...documents.at(-1), commit, results: kept.map(({ result }) => result) });
 }
