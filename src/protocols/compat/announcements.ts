@@ -23,19 +23,6 @@ export const STREAM_FAILURE_FOR_0_3_0 = { sawHeader: true } as const;
 /** Without this field, a plan of 0.3.0 holds no migration from this host. */
 export const HOST_FACTS_FOR_0_3_0 = { canHold: true } as const;
 
-/**
- * An agent logs these marks in the nonce of each start, to say which data formats it supports. A
- * replica that does not know a mark stores it all the same. 0.3.0 wants those of formats 2 and 3 at
- * the beginning and those of 5 and 4 at the end, so each later mark precedes the one before it.
- */
-export const NONCE_MARKS = {
-  format2: 'v2',
-  format3: 'v2v3',
-  format4: '.v4',
-  format5: '.v5',
-  format6: '.v6',
-} as const;
-
 /** Every agent and every relay of 0.3.0 announces it, and no older release does. */
 const FEATURE_SINCE_0_3_0 = 'compressed-bytes';
 

@@ -6,8 +6,9 @@
  * applied again at each start, and a host that is down holds its cluster at the format that it knew.
  */
 
-import { NONCE_MARKS } from '../compat/announcements.ts';
-import { directoryIdOf } from './start-nonce.ts';
+import { directoryIdOf, NONCE_MARKS } from './start-nonce.ts';
+
+const { format2, format4, format5, format6, format7 } = NONCE_MARKS;
 
 export interface DataFormat {
   readonly number: number;
@@ -43,12 +44,14 @@ export interface DataFormat {
   readonly finishesStops: boolean;
   /** Any command may depend on a lease of the embedder's elections. */
   readonly hasGuards: boolean;
+  /** Failover can be suspended, by an operator or by hosts that leave. */
+  readonly hasSuspensions: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
 export const FORMAT_2: DataFormat = {
   number: 2,
-  isSupportedBy: (nonce) => nonce.startsWith(NONCE_MARKS.format2),
+  isSupportedBy: (nonce) => nonce.startsWith(format2),
   isAutomatic: true,
   snapshotMark: null,
   hasIdentity: false,
@@ -64,6 +67,7 @@ export const FORMAT_2: DataFormat = {
   movesStoppedVms: false,
   finishesStops: false,
   hasGuards: false,
+  hasSuspensions: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -78,7 +82,7 @@ export const FORMAT_3: DataFormat = {
 export const FORMAT_4: DataFormat = {
   ...FORMAT_3,
   number: 4,
-  isSupportedBy: (nonce) => nonce.endsWith(NONCE_MARKS.format4),
+  isSupportedBy: (nonce) => nonce.endsWith(format4),
   snapshotMark: '.v4',
   hasWantedStates: true,
   hasByteQuotas: true,
@@ -88,7 +92,7 @@ export const FORMAT_4: DataFormat = {
 export const FORMAT_5: DataFormat = {
   ...FORMAT_4,
   number: 5,
-  isSupportedBy: (nonce) => nonce.endsWith(NONCE_MARKS.format5 + NONCE_MARKS.format4),
+  isSupportedBy: (nonce) => nonce.endsWith(format5 + format4),
   isAutomatic: false,
   snapshotMark: '.v5',
   hasLeases: true,
@@ -98,8 +102,7 @@ export const FORMAT_5: DataFormat = {
 export const FORMAT_6: DataFormat = {
   ...FORMAT_5,
   number: 6,
-  isSupportedBy: (nonce) =>
-    nonce.endsWith(NONCE_MARKS.format6 + NONCE_MARKS.format5 + NONCE_MARKS.format4),
+  isSupportedBy: (nonce) => nonce.endsWith(format6 + format5 + format4),
   isAutomatic: true,
   snapshotMark: '.v6',
   hasTransactions: true,
@@ -110,5 +113,20 @@ export const FORMAT_6: DataFormat = {
   hasGuards: true,
 };
 
-export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];
-export const LATEST_FORMAT: DataFormat = FORMAT_6;
+export const FORMAT_7: DataFormat = {
+  ...FORMAT_6,
+  number: 7,
+  isSupportedBy: (nonce) => nonce.endsWith(format7 + format6 + format5 + format4),
+  snapshotMark: '.v7',
+  hasSuspensions: true,
+};
+
+export const FORMATS: readonly DataFormat[] = [
+  FORMAT_2,
+  FORMAT_3,
+  FORMAT_4,
+  FORMAT_5,
+  FORMAT_6,
+  FORMAT_7,
+];
+export const LATEST_FORMAT: DataFormat = FORMAT_7;

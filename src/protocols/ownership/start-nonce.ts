@@ -3,16 +3,27 @@
  * which data formats the agent supports.
  */
 
-import { NONCE_MARKS } from '../compat/announcements.ts';
+/**
+ * A replica that does not know a mark stores it all the same. Stored logs have the marks of formats
+ * 2 and 3 at the beginning and the others at the end, so each later mark precedes the one before it.
+ */
+export const NONCE_MARKS = {
+  format2: 'v2',
+  format3: 'v2v3',
+  format4: '.v4',
+  format5: '.v5',
+  format6: '.v6',
+  format7: '.v7',
+} as const;
 
-const { format3, format4, format5, format6 } = NONCE_MARKS;
+const { format3, format4, format5, format6, format7 } = NONCE_MARKS;
 
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
 
 /** `directoryId` is random, and the same for all starts on one data directory. */
 export function buildStartNonce(directoryId: string, random: string): string {
-  return `${format3}${directoryId}.${random}${format6}${format5}${format4}`;
+  return `${format3}${directoryId}.${random}${format7}${format6}${format5}${format4}`;
 }
 
 /** Null for a nonce from before data format 3. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { EngineName, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
-import { NONCE_MARKS } from '../../../src/protocols/compat/announcements.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { NONCE_MARKS } from '../../../src/protocols/ownership/start-nonce.ts';
 import { fc } from '../../util/fast-check.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];

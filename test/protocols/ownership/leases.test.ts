@@ -76,11 +76,11 @@ function inFormat4(engine: EngineName = 'raft'): LoggedVm {
 }
 
 /** Starts an agent that supports the formats up to `format`. */
-function begin(machine: OwnershipMachine, host: string, format: 4 | 5 | 6 = 6): boolean {
+function begin(machine: OwnershipMachine, host: string, format: 4 | 5 | 6 | 7 = 7): boolean {
   const bootCount = (machine.lastBootOf(host)?.bootCount ?? 0) + 1;
   const nonce = buildStartNonce(host, `${bootCount}`).replace(
-    '.v6.v5',
-    { 4: '', 5: '.v5', 6: '.v6.v5' }[format],
+    '.v7.v6.v5',
+    { 4: '', 5: '.v5', 6: '.v6.v5', 7: '.v7.v6.v5' }[format],
   );
   return machine.apply({ type: 'begin', host, bootCount, nonce }).ok;
 }
@@ -234,7 +234,7 @@ test('format 6 follows format 4 or 5 at one entry, once no host runs 0.3.0, and 
       [machine.format.number, machine.upgrade.hostsBlockingUpgrade()],
       [before, ['c']],
     );
-    begin(machine, 'c');
+    begin(machine, 'c', 6);
     assert.equal(machine.format.number, before);
     log.upgrade();
     const copy = copyOf(machine);

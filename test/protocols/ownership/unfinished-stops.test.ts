@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
-import { NONCE_MARKS } from '../../../src/protocols/compat/announcements.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
+import { buildStartNonce, NONCE_MARKS } from '../../../src/protocols/ownership/start-nonce.ts';
 import { isStopping, isStopUnfinished } from '../../../src/protocols/vms/restart/wanted.ts';
 import { LoggedVm, VM } from './logged-vm.ts';
 
@@ -38,7 +37,7 @@ test('a stop that 0.3.0 logged may be a release, so its VM stays with its owner'
     type: 'begin',
     host: 'd',
     bootCount: 2,
-    nonce: nonce.replace(NONCE_MARKS.format6, ''),
+    nonce: nonce.replace(NONCE_MARKS.format7 + NONCE_MARKS.format6, ''),
   });
   log.upgrade();
   assert.deepEqual(
@@ -47,7 +46,7 @@ test('a stop that 0.3.0 logged may be a release, so its VM stays with its owner'
   );
   log.must({ type: 'begin', host: 'd', bootCount: 3, nonce });
   log.upgrade();
-  assert.deepEqual([log.verdict, log.machine.format.number], ['it stays with its owner', 6]);
+  assert.deepEqual([log.verdict, log.machine.format.number], ['it stays with its owner', 7]);
 });
 
 test('a stop outlasts one failover after another, but not the claim of an operator', () => {

@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { EngineName } from '../../../src/ports/ownership/types.ts';
-import { NONCE_MARKS } from '../../../src/protocols/compat/announcements.ts';
 import { AuthorCheckingApplication } from '../../../src/protocols/ownership/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
+import { buildStartNonce, NONCE_MARKS } from '../../../src/protocols/ownership/start-nonce.ts';
 
 const INITIAL_VOTERS = ['a', 'b', 'c', 'd'];
 const IDENTITY = 'ab'.repeat(16);
