@@ -1,5 +1,5 @@
 /**
- * `withdrawn.json` lists the documented names of 0.3.0 that were removed on purpose. An entry
+ * `withdrawn.json` lists the documented names of 0.4.0 that were removed on purpose. An entry
  * covers its name and all below it, and `*` stands for any text.
  */
 import assert from 'node:assert/strict';
