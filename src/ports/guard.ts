@@ -1,7 +1,18 @@
 /**
  * The guard: a process beside the agent that enforces this host's lease, even if the agent hangs.
- * It kills each VM that is not parked by its deadline. A watchdog resets the host unless those VMs
- * have exited, and their cached writes have reached the storage, within `graceMs`.
+ *
+ * At its deadline, the guard freezes a VM that is not parked, with its swtpm. That is independent
+ * of the SIGSTOP and SIGCONT that the agent sends, and outlives the guard. A frozen QEMU answers
+ * nothing. Where the guard cannot freeze a VM, it kills it.
+ *
+ * Within `graceMs` of the deadline one of these is true, or a watchdog resets the host:
+ *
+ * - The VM's writes are flushed. If it still holds locks, it is killed at a second deadline, three
+ *   quarters of `graceMs` after the first, so that another host can open its disks.
+ * - Its writes are held back, because the guard has blocked this host's traffic to that storage.
+ *   Such a VM is not killed. The block ends once every VM that it covers has been renewed. If one
+ *   of them is lost, the host resets, unless killing that VM discards its writes.
+ * - It was killed, and its writes have ended.
  */
 
 import type { Completion } from '../util/errors.ts';
@@ -19,8 +30,15 @@ export interface Guard {
   list(done: Completion<readonly GuardedVm[]>): void;
   /**
    * Replaces the guard's list, and succeeds once the watchdog backs it. Calls take effect in order,
-   * and one that fails may have taken effect. No call saves a VM whose deadline has passed unparked.
-   * An empty list arms nothing, and is answered with the watchdog that a VM would probably get.
+   * and one that fails may have taken effect. An empty list arms nothing, and is answered with the
+   * watchdog that a VM would probably get. For a frozen VM:
+   *
+   * - A deadline that is later than before, and in the future, thaws it. So only a committed renewal
+   *   may give one. A VM that merely leaves the lease is listed once more with such a deadline.
+   * - A list without it means that it was lost. It is killed, and its held writes never land.
+   * - `isParked` counts once its writes are flushed.
+   *
+   * A guard of 0.4.0 kills at the deadline, and no call saves such a VM.
    */
   watch(vms: readonly GuardedVm[], done: Completion<Watchdog>): void;
 }
