@@ -6,7 +6,7 @@ import { DEFINITION_DOCUMENT_KIND, vmFactsOfSpec } from '../actors/definitions/d
 import { type ShownDevices, shownDevicesOf } from '../actors/definitions/devices.ts';
 import { RULES_DOCUMENT_KIND } from '../actors/placement/rules-json.ts';
 import type { DwcpNode } from '../api/node.ts';
-import type { ClusterEvent } from '../ports/events.ts';
+import type { ClusterEvent, EventKind } from '../ports/events.ts';
 import type { VmRules } from '../ports/placement.ts';
 import { DwcpError, outcomeOf } from '../util/errors.ts';
 import { shell } from '../util/shell.ts';
@@ -29,6 +29,7 @@ export function vmDetails(
   name: string,
   listed: ClusterVm | undefined,
   isCurrent: boolean,
+  kinds: readonly EventKind[],
 ): VmDetails {
   const { log, ownership } = actorsOf(node);
   const machine = log.lastKnownState();
@@ -60,7 +61,7 @@ export function vmDetails(
     cpus,
     ...shownDevicesOf(definition?.spec ?? null, history),
     rules: new Shelf(shelves, RULES_DOCUMENT_KIND).get(name),
-    events: machine.events.list({ vm: name, limit: EVENTS_SHOWN }),
+    events: machine.events.list({ vm: name, kinds, limit: EVENTS_SHOWN }),
     isCurrent,
   };
 }

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { TRANSIENT_ERROR_CODES } from '../protocols/placement/plans/plan-run.ts';
 import { DwcpError } from '../util/errors.ts';
-import { formatDuration } from './deadline.ts';
+import { formatDuration } from '../util/units.ts';
 
 const FIRST_PAUSE_MS = 500;
 const PAUSE_MS_MAX = 5_000;

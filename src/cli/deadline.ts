@@ -37,13 +37,6 @@ function parseDeadlineEpochMs(text: string, now: Date): number {
     : deadlineDate.setDate(deadlineDate.getDate() + 1);
 }
 
-export function formatDuration(ms: number): string {
-  if (ms < 10_000) return `${(Math.ceil(ms / 100) / 10).toFixed(1)} s`;
-  if (ms < 120_000) return `${Math.round(ms / 1000)} s`;
-  const minutes = Math.round(ms / 60_000);
-  return minutes < 120 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
-}
-
 /** Formats the local time `ms` after `now`, adding the date if it falls on another day. */
 export function formatClockTimeAfter(now: Date, ms: number): string {
   const moment = new Date(now.getTime() + ms);

@@ -75,7 +75,7 @@ function followedLine(cells: readonly string[]): string {
 }
 
 async function fetchEvents(client: AdminClient, query: Query): Promise<EventListing> {
-  return JSON.parse((await client.call('listEvents', query)).json);
+  return JSON.parse((await client.call('listEvents', { ...query, allKinds: true })).json);
 }
 
 function caveatsOf({ isKept, isCurrent }: EventListing): readonly string[] {

@@ -1,7 +1,7 @@
 /** Formats a placement plan and its progress for the terminal. */
 import type { MoveEstimate, Plan, PlanGoal, PlannedMove, StayingVm } from '../ports/placement.ts';
-import { formatBytes } from '../util/units.ts';
-import { formatClockTimeAfter, formatDuration } from './deadline.ts';
+import { formatBytes, formatDuration } from '../util/units.ts';
+import { formatClockTimeAfter } from './deadline.ts';
 import { formatTable } from './output.ts';
 
 const ESTIMATE_BASIS_LABELS: Readonly<Record<MoveEstimate['basis'], string>> = {

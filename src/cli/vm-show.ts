@@ -13,7 +13,9 @@ import { describeRules } from './vm-rules.ts';
 const LABEL_WIDTH = 11;
 
 export async function showVm(vm: string, options: ConnectionOptions): Promise<void> {
-  const { json } = await withAgent(options, (client) => client.call('showVm', { vm }));
+  const { json } = await withAgent(options, (client) =>
+    client.call('showVm', { vm, allKinds: true }),
+  );
   const details: VmDetails = JSON.parse(json);
   printResult(options, details, describeVm(details));
 }

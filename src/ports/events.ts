@@ -1,7 +1,7 @@
 /** The cluster's history, as `dwcp events` shows it. */
 
-/** The index is the encoded byte, so only append to these three lists. */
-export const EVENT_KINDS = [
+/** All that a replica of data format 6 can read, and that the command of 0.4.0 can show. */
+export const FORMAT_6_EVENT_KINDS = [
   'start',
   'stop',
   'migration',
@@ -19,6 +19,22 @@ export const EVENT_KINDS = [
   'recovery',
   /** The destination of a stopped VM's migration has put the VM in place. */
   'arrival',
+] as const;
+
+/** The index is the encoded byte, so only append to these three lists. */
+export const EVENT_KINDS = [
+  ...FORMAT_6_EVENT_KINDS,
+  /** The guest stopped running although nobody had asked for that, and kept its memory. */
+  'pause',
+  'resume',
+  /** A host ended a process of a VM that another host had taken over. Any other end is a `stop`. */
+  'kill',
+  /** Recorded when the quorum is back. */
+  'quorumLoss',
+  'hostDown',
+  'hostUp',
+  'failoverSuspension',
+  'failoverResumption',
 ] as const;
 
 export const EVENT_RESULTS = ['done', 'failed', 'cancelled'] as const;
@@ -67,8 +83,9 @@ export interface ClusterEvent extends Cause {
   /** The VM's ownership epoch afterwards; 0 if none applies. */
   readonly epoch: number;
   readonly migrationId: string | null;
-  /** For a migration: when it began, and the VM's memory. Otherwise 0. */
+  /** When the migration, pause, outage or suspension that ends with this event began. Otherwise 0. */
   readonly beganAtMs: number;
+  /** For a migration: the VM's memory. Otherwise 0. */
   readonly memoryBytes: number;
 }
 
@@ -80,6 +97,7 @@ export interface EventNote extends Partial<Omit<ClusterEvent, 'id'>> {
 
 export interface EventQuery {
   readonly vm?: string | undefined;
+  readonly kinds?: readonly EventKind[] | undefined;
   /** Only the events with a higher id. */
   readonly after?: number | undefined;
   /** Only the latest so many. */

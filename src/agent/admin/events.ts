@@ -2,7 +2,12 @@
 import type { admin } from '#wire';
 import { actorsByNode, actorsOf } from '../../actors/assembly/node-actors.ts';
 import type { DwcpNode } from '../../api/node.ts';
-import type { ClusterEvent, EventKind } from '../../ports/events.ts';
+import {
+  type ClusterEvent,
+  EVENT_KINDS,
+  type EventKind,
+  FORMAT_6_EVENT_KINDS,
+} from '../../ports/events.ts';
 import type { MethodName } from './methods.ts';
 
 export interface EventListing {
@@ -57,12 +62,23 @@ export function attributeRequest(
   };
 }
 
+/** The command of 0.4.0 fails on a kind that it does not know, and never sets `allKinds`. */
+export function kindsKnownTo({ allKinds }: { readonly allKinds: boolean }): readonly EventKind[] {
+  return allKinds ? EVENT_KINDS : FORMAT_6_EVENT_KINDS;
+}
+
 export async function listEvents(
   node: DwcpNode,
-  { vm, after, limit, waitMs }: admin.EventsRequest,
+  request: admin.EventsRequest,
 ): Promise<EventListing> {
+  const { vm, after, limit, waitMs } = request;
   const { events, log } = actorsOf(node);
-  const query = { vm: vm || undefined, after, limit: limit || undefined };
+  const query = {
+    vm: vm || undefined,
+    kinds: kindsKnownTo(request),
+    after,
+    limit: limit || undefined,
+  };
   if (waitMs > 0 && events.lastId <= after) await nextEvent(node, Math.min(waitMs, WAIT_MS_MAX));
   const isCurrent = waitMs > 0 ? node.group().leader !== null : await catchUp(node);
   // The end of the log may yet be replaced, so one who follows gets only what is applied.

@@ -29,7 +29,7 @@ import { vmDetails } from '../vm-details.ts';
 import { vmProblemsOf } from '../vm-problems.ts';
 import { answerBackup, answerRestore } from './backup.ts';
 import { toGrpcFailure } from './error.ts';
-import { catchUp, listEvents } from './events.ts';
+import { catchUp, kindsKnownTo, listEvents } from './events.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
@@ -186,10 +186,12 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     defineAutostartVm: ({ vm, specJson }) =>
       node.vms.define(vm, specFromWire(specJson), { autostart: true }),
     listClusterVms: async () => ({ json: JSON.stringify(await listClusterVms()) }),
-    showVm: async ({ vm }) => {
+    showVm: async (request) => {
+      const { vm } = request;
       const isCurrent = await catchUp(node);
       const listed = (await listClusterVms()).find(({ name }) => name === vm);
-      return { json: JSON.stringify(vmDetails(node, vm, listed, isCurrent)) };
+      const details = vmDetails(node, vm, listed, isCurrent, kindsKnownTo(request));
+      return { json: JSON.stringify(details) };
     },
     setDrained: ({ host, isDrained, goal }) =>
       isDrained

@@ -1,6 +1,7 @@
 /** An event in words, for the command and the web UI. */
 
 import type { ClusterEvent, EventKind } from '../../ports/events.ts';
+import { formatDuration } from '../../util/units.ts';
 
 export interface EventColumns {
   /** The VM or the host. Empty for the whole cluster. */
@@ -29,6 +30,14 @@ const WORDS_BY_KIND: Readonly<Record<EventKind, readonly [done: string, tried: s
   removal: ['removed from the cluster', 'removal'],
   recovery: ['recovered by force', 'recovery'],
   arrival: ['arrived', 'arrival'],
+  pause: ['paused', 'pause'],
+  resume: ['resumed', 'resume'],
+  kill: ['killed', 'kill'],
+  quorumLoss: ['quorum was lost', 'quorum'],
+  hostDown: ['went down', 'shutdown'],
+  hostUp: ['came back', 'return'],
+  failoverSuspension: ['failover suspended', 'suspension of failover'],
+  failoverResumption: ['failover resumed', 'resumption of failover'],
 };
 
 const WORDS_BY_CHANNEL: Readonly<Record<ClusterEvent['via'], string>> = {
@@ -44,9 +53,12 @@ const WORDS_BY_CHANNEL: Readonly<Record<ClusterEvent['via'], string>> = {
 };
 
 export function eventColumns(event: ClusterEvent): EventColumns {
-  const [done, tried] = WORDS_BY_KIND[event.kind];
+  // The agent of a later release may know more kinds.
+  const [done, tried] = WORDS_BY_KIND[event.kind] ?? [event.kind, event.kind];
   const words =
-    event.result === 'done' ? [done, placeOf(event)] : [tried, placeOf(event), event.result];
+    event.result === 'done'
+      ? [done, placeOf(event), lengthOf(event)]
+      : [tried, placeOf(event), event.result];
   return {
     subject: event.vm ?? event.host ?? '',
     what: words.filter(Boolean).join(' '),
@@ -58,6 +70,11 @@ export function eventColumns(event: ClusterEvent): EventColumns {
 function placeOf({ vm, host, from }: ClusterEvent): string {
   if (vm === null || host === null) return '';
   return from === null ? `on ${host}` : `${from} -> ${host}`;
+}
+
+function lengthOf({ kind, atMs, beganAtMs }: ClusterEvent): string {
+  if (kind === 'migration' || beganAtMs === 0 || atMs < beganAtMs) return '';
+  return `${kind === 'quorumLoss' ? 'for' : 'after'} ${formatDuration(atMs - beganAtMs)}`;
 }
 
 function actorOf({ by, via, planId }: ClusterEvent): string {

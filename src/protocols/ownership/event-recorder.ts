@@ -133,6 +133,21 @@ export class EventRecorder {
     this.#add({ ...note, kind: 'removal', vm: null, host });
   }
 
+  /** Call it when a suspension of failover has begun. `note.host` is the host that leaves, if any. */
+  onFailoverSuspended(note: EventNote = {}): void {
+    this.#add({ ...note, kind: 'failoverSuspension', vm: null });
+  }
+
+  /** Give it the same `note.host` as the suspension that ends, so that it has its length. */
+  onFailoverResumed(note: EventNote = {}): void {
+    const subject = { vm: null, host: note.host ?? null };
+    const suspension = this.#state.events
+      .about(subject)
+      .findLast(({ kind }) => kind === 'failoverSuspension');
+    const beganAtMs = suspension?.atMs ?? 0;
+    this.#add({ ...note, ...subject, kind: 'failoverResumption', beganAtMs });
+  }
+
   /** Forgets the open acts, whose epochs a forced recovery has ended. */
   onForcedRecovery(note: EventNote): void {
     this.#openActByVm.clear();

@@ -45,9 +45,9 @@ export class EventTable {
   }
 
   /** Oldest first. */
-  list({ vm, after = 0, limit = EVENTS_MAX }: EventQuery = {}): readonly ClusterEvent[] {
+  list({ vm, kinds, after = 0, limit = EVENTS_MAX }: EventQuery = {}): readonly ClusterEvent[] {
     const events = vm === undefined ? [...this.#encodingByEvent.keys()] : this.about({ vm });
-    const matching = events.filter(({ id }) => id > after);
+    const matching = events.filter(({ id, kind }) => id > after && (kinds?.includes(kind) ?? true));
     return matching.slice(Math.max(0, matching.length - limit));
   }
 

@@ -6,6 +6,7 @@
  * applied again at each start, and a host that is down holds its cluster at the format that it knew.
  */
 
+import { EVENT_KINDS, type EventKind, FORMAT_6_EVENT_KINDS } from '../../ports/events.ts';
 import { directoryIdOf, NONCE_MARKS } from './start-nonce.ts';
 
 const { format2, format4, format5, format6, format7 } = NONCE_MARKS;
@@ -38,6 +39,7 @@ export interface DataFormat {
   readonly hasHostLeases: boolean;
   /** The log keeps the cluster's history, and commands may have notes for it. */
   readonly hasEvents: boolean;
+  readonly eventKinds: readonly EventKind[];
   /** A VM may register and migrate while it stays stopped. */
   readonly movesStoppedVms: boolean;
   /** A stop says whether its host has a process to end, which a failover then finishes. */
@@ -64,6 +66,7 @@ export const FORMAT_2: DataFormat = {
   hasTransactions: false,
   hasHostLeases: false,
   hasEvents: false,
+  eventKinds: [],
   movesStoppedVms: false,
   finishesStops: false,
   hasGuards: false,
@@ -108,6 +111,7 @@ export const FORMAT_6: DataFormat = {
   hasTransactions: true,
   hasHostLeases: true,
   hasEvents: true,
+  eventKinds: FORMAT_6_EVENT_KINDS,
   movesStoppedVms: true,
   finishesStops: true,
   hasGuards: true,
@@ -118,6 +122,7 @@ export const FORMAT_7: DataFormat = {
   number: 7,
   isSupportedBy: (nonce) => nonce.endsWith(format7 + format6 + format5 + format4),
   snapshotMark: '.v7',
+  eventKinds: EVENT_KINDS,
   hasSuspensions: true,
 };
 

@@ -79,6 +79,7 @@ export class FormatUpgrade {
   supportsCommand(command: OwnershipCommand): boolean {
     const { format } = this;
     if (command.event !== undefined && !format.hasEvents) return false;
+    if (command.event?.kind && !format.eventKinds.includes(command.event.kind)) return false;
     if (command.ifHeld !== undefined && !format.hasGuards) return false;
     switch (command.type) {
       case 'upgrade':

@@ -5,8 +5,8 @@
 import type { Command } from 'commander';
 import type { GroupMove, Plan } from '../../../ports/placement.ts';
 import { usesHeldMigrations } from '../../../protocols/placement/plans/plan-holds.ts';
+import { formatDuration } from '../../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
-import { formatDuration } from '../../deadline.ts';
 import { runAndFollowPlan } from '../../follow-plan.ts';
 import { addCommand, formatTable, printResult } from '../../output.ts';
 import { describeGoal, describeHeldPlan } from '../../plan-display.ts';
