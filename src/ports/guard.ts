@@ -20,6 +20,12 @@ import type { GuestReference } from './hypervisor/guest.ts';
 
 export const DEFAULT_GUARD_SOCKET = '/run/dwcp-guard/socket';
 
+/**
+ * The deadline of a VM that the lease no longer covers. It thaws the VM, so that the next list can
+ * drop it without killing it. If the VM is covered again first, an earlier deadline replaces it.
+ */
+export const NO_DEADLINE_US: number = Number.MAX_SAFE_INTEGER;
+
 export const VMS_WITHOUT_AGENT_HINT =
   'Its VMs keep running, but protected ones are paused and may fail over if it could not end its lease.';
 

@@ -2,7 +2,12 @@
  * One host's guard and watchdog, as `ports/guard.ts` promises them and no better: answers come late,
  * calls fail after they took effect, and a process that will not die runs on until the reset.
  */
-import type { Guard, GuardedVm, Watchdog } from '../../../src/ports/guard.ts';
+import {
+  type Guard,
+  type GuardedVm,
+  NO_DEADLINE_US,
+  type Watchdog,
+} from '../../../src/ports/guard.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { SimHost, World } from '../../world/world.ts';
 import type { Copy } from '../journal.ts';
@@ -84,7 +89,9 @@ export class SimGuard implements Guard {
 
   #replaceList(vms: readonly GuardedVm[]): void {
     this.#vms = vms;
-    const deadlinesUs = vms.flatMap(({ isParked, deadlineUs }) => (isParked ? [] : deadlineUs));
+    const deadlinesUs = vms.flatMap(({ isParked, deadlineUs }) =>
+      isParked || deadlineUs === NO_DEADLINE_US ? [] : deadlineUs,
+    );
     for (const deadlineUs of new Set(deadlinesUs)) this.#at(deadlineUs, () => this.#killOverdue());
   }
 

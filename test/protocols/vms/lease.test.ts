@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { GuardedVm } from '../../../src/ports/guard.ts';
+import { type GuardedVm, NO_DEADLINE_US } from '../../../src/ports/guard.ts';
 import type { RenewCommand } from '../../../src/ports/ownership/host-lease.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
@@ -42,6 +42,7 @@ class Cluster {
   guarded: readonly GuardedVm[] = [];
   pending: RenewCommand | null = null;
   readonly events: string[] = [];
+  readonly guardLists: (readonly GuardedVm[])[] = [];
   #nowUs = 0;
 
   constructor(inherited: readonly GuardedVm[] = [], changes: Partial<Cluster> = {}) {
@@ -81,6 +82,7 @@ class Cluster {
   #perform(effect: HolderEffect): void {
     if (effect.type === 'watch') {
       if (this.hasGuard) this.guarded = effect.vms;
+      this.guardLists.push(effect.vms);
       const refusal = failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'no guard'));
       return this.step({ type: 'watched', outcome: this.hasGuard ? WATCHDOG : refusal });
     }
@@ -113,6 +115,22 @@ test('a VM is parked before its deadline, and resumes only after a fresh renewal
   cluster.reconnect();
   assert.deepEqual(cluster.events, ['park 13.5', 'unpark 30']);
   assert.deepEqual(cluster.guarded, [{ reference: PROCESS, deadlineUs: 50e6, isParked: false }]);
+});
+
+test('the guard thaws a VM that leaves the lease before it drops it, which would kill it', () => {
+  const cluster = Object.assign(new Cluster(), { isProtected: false });
+  cluster.runUntil(1);
+  const thawed = { reference: PROCESS, deadlineUs: NO_DEADLINE_US, isParked: false };
+  assert.deepEqual([cluster.guardLists.slice(-2), cluster.events], [[[thawed], []], []]);
+});
+
+test('a VM that an earlier agent left without a deadline gets one before it is covered again', () => {
+  const cluster = new Cluster([
+    { reference: PROCESS, deadlineUs: NO_DEADLINE_US, isParked: false },
+  ]);
+  cluster.runUntil(1);
+  assert.equal(cluster.log.hostLeases.covering('v')?.expiryMs, 40_000);
+  assert.equal(cluster.guarded[0]?.deadlineUs, 20e6);
 });
 
 test('a renewal that is answered late counts from its sending', () => {

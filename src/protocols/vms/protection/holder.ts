@@ -4,7 +4,7 @@
  * VM is parked shortly before it.
  */
 
-import type { GuardedVm, Watchdog } from '../../../ports/guard.ts';
+import { type GuardedVm, NO_DEADLINE_US, type Watchdog } from '../../../ports/guard.ts';
 import type { RenewCommand } from '../../../ports/ownership/host-lease.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { HostKnowledge } from '../procedure.ts';
@@ -70,7 +70,8 @@ export class LeaseHolder {
 
   /** After `release`: nothing more can be done for the VMs. */
   get isReleased(): boolean {
-    const isSettled = (vm: LeasedVm): boolean => vm.phases.is('parked') || vm.hasFailedToPark;
+    const isSettled = (vm: LeasedVm): boolean =>
+      vm.phases.is('parked', 'leaving') || vm.hasFailedToPark;
     // A guard that is just restarting still has its deadlines, so a failed call is repeated.
     const isRetryOver = this.#guard.isIdle || this.#isReleaseOverdue();
     const isGuardTold = this.#hasInherited && this.#guard.isAnswered && isRetryOver;
@@ -83,7 +84,8 @@ export class LeaseHolder {
   /** Whether the VM's time has run out, so that the guard may be what ended it. */
   isOverdue(name: string, nowUs: number): boolean {
     const vm = this.#vms.get(name);
-    return vm !== undefined && (vm.isHeld || !vm.mayRunAt(nowUs));
+    if (vm === undefined) return false;
+    return vm.isHeld || (!vm.phases.is('leaving') && !vm.mayRunAt(nowUs));
   }
 
   step(input: HolderInput): readonly HolderEffect[] {
@@ -128,9 +130,10 @@ export class LeaseHolder {
     const leaseUs = this.#leaseUs();
     return entries.flatMap(({ reference, deadlineUs, isParked }) => {
       const vm = new LeasedVm(reference, null);
-      vm.extend(deadlineUs - leaseUs, leaseUs);
       vm.phases.enter('running');
       this.#vms.add(vm);
+      if (deadlineUs === NO_DEADLINE_US) vm.leave();
+      else vm.extend(deadlineUs - leaseUs, leaseUs);
       if (!isParked) return [];
       vm.phases.enter('parked');
       return this.#park(vm);
@@ -189,18 +192,18 @@ export class LeaseHolder {
     if (newVms.some((vm) => !vm.mayRunAt(this.#nowUs))) this.#guard.refresh();
     if (!this.#guard.beginCallIfDue(all, this.#nowUs)) return [];
     for (const vm of newVms) vm.extend(this.#nowUs, this.#leaseUs());
-    const vms = all.filter((vm) => !vm.phases.is('leaving'));
-    return [{ type: 'watch', vms: vms.map((vm) => vm.guardEntry) }];
+    return [{ type: 'watch', vms: all.map((vm) => vm.guardEntry) }];
   }
 
   /** Only now may a VM resume, because the guard kills one that thaws while its list says parked. */
   #onWatched(outcome: Outcome<Watchdog>): readonly HolderEffect[] {
     const vms = this.#guard.onAnswer(outcome, this.#nowUs, this.#sequence > 0);
     return vms.flatMap((vm) => {
-      if (vm.phases.is('leaving')) this.#vms.forget(vm);
+      const { isHeld } = vm;
+      if (vm.phases.is('leaving')) this.#vms.remove(vm);
       else if (vm.phases.is('resuming') && this.#mayRun(vm)) vm.phases.enter('running');
       else return [];
-      return { type: 'unpark', vm: vm.name };
+      return isHeld ? { type: 'unpark', vm: vm.name } : [];
     });
   }
 
@@ -240,8 +243,7 @@ export class LeaseHolder {
     for (const vm of this.#vms.all) {
       if (vm.phases.is('new', 'leaving') || !this.#vms.owns(vm)) continue;
       if (renewal.vms.has(vm)) this.#extend(vm, renewal);
-      else if (vm.isHeld) this.#vms.leave(vm);
-      else this.#vms.remove(vm);
+      else this.#vms.leave(vm);
     }
   }
 

@@ -1,20 +1,20 @@
 /** One process under this host's lease: how long it may run, and whether it is parked. */
 
-import type { GuardedVm } from '../../../ports/guard.ts';
+import { type GuardedVm, NO_DEADLINE_US } from '../../../ports/guard.ts';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 
 /**
  * - `new`: no renewal has listed it, so nobody counts on its deadline.
- * - `parking`: also after a park that failed. The guard then kills it at the deadline.
+ * - `parking`: also after a park that failed. The guard then freezes it at the deadline.
  * - `resuming`: it may run again as soon as the guard knows that.
- * - `leaving`: the same, for a VM that the lease no longer covers.
+ * - `leaving`: the lease no longer covers it, and it is forgotten as soon as the guard knows that.
  */
 type Phase = 'new' | 'running' | 'parking' | 'parked' | 'resuming' | 'leaving';
 
 const TRANSITIONS: Transitions<Phase> = {
-  new: ['running'],
-  running: ['parking', 'parked', 'resuming'],
+  new: ['running', 'leaving'],
+  running: ['parking', 'parked', 'resuming', 'leaving'],
   parking: ['parked', 'resuming', 'leaving'],
   parked: ['resuming', 'leaving'],
   resuming: ['running', 'parking', 'leaving'],
@@ -34,6 +34,7 @@ export class LeasedVm {
   hasFailedToPark = false;
   /** The guard has acknowledged the process. */
   isGuarded = false;
+  #wasHeldWhenLeaving = false;
   #deadlineUs = 0;
   #parkAtUs = 0;
 
@@ -53,14 +54,20 @@ export class LeasedVm {
   get guardEntry(): GuardedVm {
     return {
       reference: this.reference,
-      deadlineUs: this.#deadlineUs,
+      deadlineUs: this.phases.is('leaving') ? NO_DEADLINE_US : this.#deadlineUs,
       isParked: this.phases.is('parked'),
     };
   }
 
   /** The node keeps it from running. */
   get isHeld(): boolean {
+    if (this.phases.is('leaving')) return this.#wasHeldWhenLeaving;
     return !this.phases.is('new', 'running');
+  }
+
+  leave(): void {
+    this.#wasHeldWhenLeaving = this.isHeld;
+    this.phases.enter('leaving');
   }
 
   isProcess({ pid, startTicks }: GuestReference): boolean {

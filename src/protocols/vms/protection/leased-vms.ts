@@ -39,16 +39,12 @@ export class LeasedVms {
     this.#isReleasing = true;
   }
 
-  /** For a VM that the guard has dropped already. */
-  forget(vm: LeasedVm): void {
-    this.#vms.delete(vm.name);
-  }
-
   add(vm: LeasedVm): void {
     this.#vms.set(vm.name, vm);
     this.#onChanged();
   }
 
+  /** The guard kills the VM if it has frozen it. */
   remove(vm: LeasedVm): void {
     this.#vms.delete(vm.name);
     this.#onChanged();
@@ -64,7 +60,8 @@ export class LeasedVms {
       const isNeeded = vm.phases.is('new') ? isAmong(vm, wantedVms) : this.owns(vm);
       if (isNeeded || vm.phases.is('leaving')) continue;
       // After a takeover the VM stays held until the node has killed it.
-      if (vm.isHeld && this.#hasMigratedAway(vm)) this.leave(vm);
+      const isUnknownToGuard = vm.phases.is('new') && !vm.isGuarded;
+      if (!isUnknownToGuard && (this.owns(vm) || this.#hasMigratedAway(vm))) this.leave(vm);
       else this.remove(vm);
     }
     if (group().leader === null) return;
@@ -96,7 +93,7 @@ export class LeasedVms {
   }
 
   leave(vm: LeasedVm): void {
-    vm.phases.enter('leaving');
+    vm.leave();
     this.#onChanged();
   }
 }
