@@ -7,6 +7,7 @@
  *   its destination.
  * - An operator pauses a VM after its migration has begun to pause it.
  */
+import type { MigrationPhase } from '../../../src/api/status.ts';
 import type { GuestStart } from '../../hypervisor/guest-log.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
@@ -22,6 +23,8 @@ export class LastWrite {
   readonly #knownOutdated = new Set<number>();
   /** The VMs that were running when their last migration began its switchover, and have not resumed since. */
   readonly #switching = new Set<string>();
+  /** The phase that the source of each VM's latest migration has reported last. */
+  readonly #phases = new Map<string, MigrationPhase>();
   /** The calls of `vm resume` that have not succeeded, and so may still take effect. */
   readonly #openResumes = new Map<Call, string>();
   #seen = 0;
@@ -45,7 +48,9 @@ export class LastWrite {
       const { phase, guest } = event.status;
       const { last, isPausedByOperator } = agents.log.vm(guest);
       if (phase === 'preflight') this.#switching.delete(guest);
-      if (phase === 'stopAndCopy' && !isPausedByOperator) this.#switching.add(guest);
+      if (beginsPause(this.#phases.get(guest), phase) && !isPausedByOperator)
+        this.#switching.add(guest);
+      this.#phases.set(guest, phase);
       if (phase !== 'verifying' || last === null || last.host === host.name) return;
       for (const instance of this.#frozen(host, guest)) this.#knownOutdated.add(instance);
     });
@@ -90,6 +95,11 @@ export class LastWrite {
       .filter((each) => each.vm === vm && !each.isExecuting)
       .map(({ instance }) => instance);
   }
+}
+
+/** A switch to post-copy has no last copy, so it pauses the VM as it leaves pre-copy. */
+function beginsPause(before: MigrationPhase | undefined, phase: MigrationPhase): boolean {
+  return phase === 'stopAndCopy' || (before === 'precopy' && phase === 'committing');
 }
 
 function findStartViolation({
