@@ -1,7 +1,7 @@
 // Builds an earlier release from this checkout's git history, once, and prints its directory.
 // The compatibility tests run it, to test against exactly what users have.
 //
-//   node scripts/release.mjs 311fc38e
+//   node scripts/release.mjs 9c376fc72
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';

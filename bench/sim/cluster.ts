@@ -1,4 +1,4 @@
-/** Times `simulateCluster` without faults, beside release 0.3.0 where that can run the same agents. */
+/** Times `simulateCluster` without faults, beside release 0.4.0. */
 import { join, resolve } from 'node:path';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import { checkout } from '../../src/util/checkout.ts';
@@ -13,8 +13,8 @@ const REPETITIONS = 3;
 
 interface ClusterCase extends Omit<ClusterRunPlan, 'release'> {
   readonly name: string;
-  /** How many times faster than 0.3.0. Null if the agents need a later release. */
-  readonly target: number | null;
+  /** How many times faster than 0.4.0 it should be. */
+  readonly target: number;
 }
 
 export async function measureClusters(options: BenchRunOptions): Promise<readonly BenchResult[]> {
@@ -24,10 +24,10 @@ export async function measureClusters(options: BenchRunOptions): Promise<readonl
   const hosts = quick ? 5 : 30;
   const example = join(checkout, 'dist/examples/service/scenario.js');
   const cases: readonly ClusterCase[] = [
-    { name: `${hosts} idle hosts`, scenario: null, hosts, simulatedSeconds: 20, target: 5 },
+    { name: `${hosts} idle hosts`, scenario: null, hosts, simulatedSeconds: 20, target: 2.25 },
     scenario === ''
-      ? { ...busy, name: 'the example service on 3 hosts', scenario: example, target: null }
-      : { ...busy, name: scenario, scenario: resolve(scenario), target: 2 },
+      ? { ...busy, name: 'the example service on 3 hosts', scenario: example, target: 1 }
+      : { ...busy, name: scenario, scenario: resolve(scenario), target: 1 },
   ];
   const results: BenchResult[] = [];
   for (const each of cases) results.push(await measure(each, options));
@@ -36,7 +36,7 @@ export async function measureClusters(options: BenchRunOptions): Promise<readonl
 
 function measure(work: ClusterCase, { quick, onProgress }: BenchRunOptions): Promise<BenchResult> {
   const { name, target } = work;
-  const previous = quick || target === null ? null : previousRelease();
+  const previous = quick ? null : previousRelease();
   if (typeof previous === 'object' && previous !== null) onProgress(previous.whyNot);
   const children: Child<ClusterRunFunctions>[] = [];
   const contender = (name: string, release: string) => {
@@ -53,15 +53,15 @@ function measure(work: ClusterCase, { quick, onProgress }: BenchRunOptions): Pro
       unit: 'simulated s per processor s',
       higherIsBetter: true,
       ours: contender('dwcp', checkout),
-      peers: typeof previous === 'string' ? [contender('dwcp 0.3.0', previous)] : [],
+      peers: typeof previous === 'string' ? [contender('dwcp 0.4.0', previous)] : [],
       floor: null,
       repetitions: quick ? 1 : REPETITIONS,
       warmups: quick ? 0 : 1,
       onProgress,
       targets: (_, [peer]) => {
-        if (peer === undefined || target === null) return [];
+        if (peer === undefined) return [];
         const measured = peer.ratio.median;
-        return [{ what: 'over 0.3.0', target, measured, met: measured >= target }];
+        return [{ what: 'over 0.4.0', target, measured, met: measured >= target }];
       },
     }),
   );

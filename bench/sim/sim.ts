@@ -28,7 +28,7 @@ const QUICK_SHARE = 1 / 100;
 export const simBench: Bench = {
   name: 'sim',
   describe:
-    'the simulator: whole hosts beside release 0.3.0, and Raft alone with checkers and without',
+    'the simulator: whole hosts beside release 0.4.0, and Raft alone with checkers and without',
   takesSettings: true,
   run: async (options) => {
     const results = [...(await measureClusters(options))];

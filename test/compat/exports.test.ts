@@ -1,9 +1,13 @@
-/** Checks package exports that programs of 0.3.0 use, and an embedding example that they may follow. */
+/** Checks package exports that programs of 0.4.0 use, and an embedding example that they may follow. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 const EXPORTS = {
-  dwcp: ['DwcpError', 'memoryGuest', 'qemuGuest', 'startNode'],
+  dwcp: [
+    ...['DwcpError', 'defineActor', 'libvirtGuest', 'memoryGuest', 'qemuGuest', 'startAgent'],
+    'startNode',
+  ],
+  'dwcp/crdt': ['createReplica'],
   'dwcp/raft': [
     ...['EMPTY_CONFIGURATION', 'isJoint', 'votersOnly', 'changeConfiguration', 'describe'],
     ...['founder', 'joiner', 'committedIndex', 'voteResult', 'createRaft', 'SessionMachine'],
@@ -13,12 +17,12 @@ const EXPORTS = {
     ...['arbitraries', 'drawPlan', 'checkers', 'checkLinearizability', 'models', 'checkOwnership'],
     ...['checkDeterminism', 'parseReplay', 'recordReplay', 'runReplay', 'shrink', 'simulate'],
     ...['installTripwires', 'TripwireError', 'withTripwires', 'calmPlan', 'faultCount'],
-    ...['faultKinds', 'World'],
+    ...['faultKinds', 'World', 'shrinkCluster', 'simulateCluster', 'writeReplay'],
   ],
 } as const;
 
 for (const [name, wanted] of Object.entries(EXPORTS)) {
-  test(`${name} still has all exports of 0.3.0`, async () => {
+  test(`${name} still has all exports of 0.4.0`, async () => {
     const module = (await import(name)) as Record<string, unknown>;
     assert.deepEqual(
       wanted.filter((each) => module[each] === undefined),

@@ -1,5 +1,5 @@
 /**
- * Programs that use options and fields which 0.3.0 documents. They are compiled
+ * Programs that use options and fields which 0.4.0 documents. They are compiled
  * with the tests but never run, so removing a field or changing its type breaks the build.
  */
 import {

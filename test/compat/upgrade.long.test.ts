@@ -1,13 +1,13 @@
-/** Three real agents of 0.3.0 are upgraded to this checkout one by one, while their VMs run. */
+/** Three real agents of 0.4.0 are upgraded to this checkout one by one, while their VMs run. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { previousRelease } from '../../bench/previous-release.ts';
+import { actorsOf } from '../../src/actors/assembly/node-actors.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
-import { countsOn, directory, GUEST, qemu } from '../integration/qemu/counter.ts';
-import { encodeBackup } from '../recovery/backup-text.ts';
+import { countsOn, GUEST, qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 import { Group, type Host } from './group.ts';
 
@@ -31,7 +31,7 @@ function withSharedDisk(file: string): VmSpec {
   return { kind: 'qemu', args, sharedDisks: [file], localDisks: [] };
 }
 
-test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate in both directions', async (t) => {
+test('a cluster of 0.4.0 is upgraded host by host into format 7, while its VMs run and migrate in both directions', async (t) => {
   const old = previousRelease();
   if (typeof old !== 'string') return t.skip(old.whyNot);
   const group = await Group.fresh({ qemu });
@@ -45,29 +45,24 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
 
   const processesOn = async (host: Host) =>
     (await group.status(host)).guests.map(({ name, pid, epoch }) => [name, pid, epoch]).sort();
-  const upgrade = async (host: Host): Promise<void> => {
+  const restart = async (host: Host, release?: string): Promise<void> => {
     const before = await processesOn(host);
     await group.stop(host);
-    await group.start(host);
+    await group.start(host, release);
     await group.gathered();
     assert.deepEqual(await processesOn(host), before);
   };
   const awaitedHosts = async () => (await group.status('host-a')).group.cluster.upgradeWaitsFor;
   /** `asked` passes each request on to the host that has the VM. */
-  const migrateAll = async (asked: Host, to: Host, isToOldHost = false): Promise<void> => {
+  const migrateAll = async (asked: Host, to: Host): Promise<void> => {
     for (const [vm, [, memory]] of Object.entries(VMS)) {
-      // A limit makes the link encode, and the two releases write deltas differently.
+      // A limit makes the link encode, so that each release reads the other's deltas.
       const limit = vm === 'test' ? { maxBandwidth: 2 ** 24 } : {};
       const receipt = await group.ask(asked, (client) =>
         client.migrate(vm, { to, maxDowntimeMs: 5000, ...limit }, () => {}),
       );
-      if (vm === 'test') assert.equal(receipt.deltaPages > 0, !isToOldHost, `deltas to ${to}`);
-      assert.deepEqual(
-        [vm, receipt.verified, receipt.memory],
-        [vm, isToOldHost ? null : true, memory],
-      );
-      if (isToOldHost)
-        assert.match(receipt.unverifiedReason ?? '', /^all pages arrived equal.* 0\.3\.0$/);
+      if (vm === 'test') assert.ok(receipt.deltaPages > 0, `deltas to ${to}`);
+      assert.deepEqual([vm, receipt.verified, receipt.memory], [vm, true, memory]);
     }
     await Promise.all(watches.map((watch) => countsOn(watch, 3)));
   };
@@ -82,8 +77,7 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   const writer = await group.embed('host-c', old);
   const revision = await writer.documents('notes', NUMBERS).put('x', 7, PATIENT);
   const { identity } = writer.group().cluster;
-  const newBackup = encodeBackup({ cluster: identity ?? '', takenAtMs: 0, vms: [] });
-  await assert.rejects(writer.recovery.restore(newBackup), /another release of dwcp wrote it/);
+  await writer.settings.set('shutdown.vms', 'migrate');
   await writer.stop();
   await group.start('host-c', old);
   await group.gathered();
@@ -96,36 +90,20 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   await group.ask('host-a', (client) => client.defineVm('disk', withSharedDisk(disk)));
   await Promise.all(watches.map((watch) => watch.ready()));
 
-  await upgrade('host-a');
+  await restart('host-a');
   await runThrough('host-a', 'host-b');
   await runThrough('host-b', 'host-a');
-  await migrateAll('host-c', 'host-b', true);
-  await migrateAll('host-a', 'host-a');
-  await migrateAll('host-a', 'host-c', true);
-  await upgrade('host-b');
-  await until(async () => (await awaitedHosts()).join() === 'host-c', 'only host-c is awaited');
-  const setSetting = () =>
-    group.ask('host-a', (client) =>
-      client.call('setSetting', { key: 'shutdown.vms', value: 'stop' }),
-    );
-  await assert.rejects(setSetting(), /0\.3\.0 would ignore them.* on host-c$/);
-  await upgrade('host-c');
-  await until(async () => (await awaitedHosts()).length === 0, 'the new data format');
-  await setSetting();
   await migrateAll('host-c', 'host-b');
-
-  // These hosts were configured by hand, and the upgrade has confined them all the same.
-  const greedy = {
-    kind: 'qemu',
-    args: [...GUEST, '-cdrom', join(directory, 'private.iso')],
-    sharedDisks: [],
-    localDisks: [],
-  } as const;
-  await group.ask('host-a', (client) => client.defineVm('greedy', greedy));
-  await assert.rejects(
-    group.ask('host-a', (client) => client.startVm('greedy', 'host-b')),
-    { hint: /qemu\.allow\.paths/ },
-  );
+  await migrateAll('host-a', 'host-a');
+  await migrateAll('host-a', 'host-c');
+  await restart('host-b');
+  await until(async () => (await awaitedHosts()).join() === 'host-c', 'only host-c is awaited');
+  // Until the last host is upgraded, any host can return.
+  await restart('host-b', old);
+  await restart('host-b');
+  await restart('host-c');
+  await until(async () => (await awaitedHosts()).length === 0, 'the new data format');
+  await migrateAll('host-c', 'host-b');
 
   await group.stop('host-a');
   await assert.rejects(group.embed('host-a', old), {
@@ -137,6 +115,8 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   assert.deepEqual(notes, [{ name: 'x', value: 7, revision }]);
   await until(() => reader.owners().every(({ owner }) => owner === 'host-b'), 'the owners');
   assert.equal(reader.owners().length, Object.keys(VMS).length);
+  assert.equal(reader.settings.list().find(({ key }) => key === 'shutdown.vms')?.value, 'migrate');
+  assert.equal(actorsOf(reader).log.machine.format.number, 7);
   const { cluster } = reader.group();
   assert.deepEqual([cluster.identity, cluster.disagreeing], [identity, []]);
 });

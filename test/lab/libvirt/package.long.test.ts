@@ -19,7 +19,7 @@ test('lintian reports no error and no warning', async () => {
   assert.equal(status, 0, error?.message ?? stdout);
 });
 
-test('the package of 0.3.0 is upgraded host by host while domains keep running and migrating', async (t) => {
+test('the package of 0.4.0 is upgraded host by host while domains keep running and migrating', async (t) => {
   const release = previousRelease();
   if (typeof release !== 'string') return t.skip(release.whyNot);
   const script = join(release, 'scripts/package.mjs');
@@ -32,7 +32,7 @@ test('the package of 0.3.0 is upgraded host by host while domains keep running a
     await c.sh("sed -i '/^log:/,+1d' /etc/dwcp/agent.yaml; systemctl restart dwcp");
     await lab.settled();
     await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
-    const migrate = async (from: string, to: string, isToOldHost = false): Promise<void> => {
+    const migrate = async (from: string, to: string): Promise<void> => {
       const output = await lab.dwcp(
         from,
         'migrate',
@@ -44,15 +44,14 @@ test('the package of 0.3.0 is upgraded host by host while domains keep running a
         '--json',
       );
       const { receipt } = JSON.parse(output.slice(output.lastIndexOf('\n') + 1));
-      if (isToOldHost) assert.match(receipt.unverifiedReason, /^all pages arrived equal/);
-      else assert.equal(receipt.verified, true, receipt.unverifiedReason);
+      assert.equal(receipt.verified, true, receipt.unverifiedReason);
       t.diagnostic(`web, ${from} to ${to}: ${receipt.memory}`);
       await keepsWriting(lab.host(to), WEB);
     };
     t.diagnostic(await upgrade(lab, a));
-    await migrate('a', 'b', true);
+    await migrate('a', 'b');
     await migrate('b', 'a');
-    await migrate('a', 'b', true);
+    await migrate('a', 'b');
     t.diagnostic(await upgrade(lab, b));
     t.diagnostic(await upgrade(lab, c));
     await migrate('b', 'c');
