@@ -2,9 +2,7 @@
 
 import type { z } from 'zod';
 import type { dwcp } from '#wire';
-import * as jsonCalls from '../protocols/compat/json-calls.ts';
 import { protocolViolation } from '../protocols/migration/errors.ts';
-import { MissingStateError } from '../protocols/vms/lost-state.ts';
 import {
   DwcpError,
   type ErrorCode,
@@ -36,18 +34,17 @@ export interface CallProtocol<Request extends CallRequest, Answers extends Answe
   readonly answerSchemas: Answers;
 }
 
-export function requestToWire(request: CallRequest, version: number | undefined): dwcp.IVmCall {
-  if (version === jsonCalls.PROTOCOL_VERSION) return jsonCalls.writeRequest(request);
+export function requestToWire(request: CallRequest): dwcp.IVmCall {
   return { request: { [request.type]: request } };
 }
 
 /** Null if the message is no request. */
 export function requestFromWire<Request extends CallRequest>(
   { path, requestSchema }: CallProtocol<Request, AnswerSchemas>,
-  { request, requestJson }: dwcp.VmCall,
+  { request }: dwcp.VmCall,
 ): Outcome<Request> | null {
-  if (request === null && requestJson === '') return null;
-  const fields = request ? taggedFieldsOf(request) : jsonCalls.readRequest(requestJson);
+  if (request === null) return null;
+  const fields = taggedFieldsOf(request);
   return outcomeOf(() =>
     validate(requestSchema, fields, `a request about ${path}`, 'Update all agents.'),
   );
@@ -59,20 +56,14 @@ function taggedFieldsOf(request: dwcp.CallRequest): unknown {
   return type ? Object.assign(request[type] ?? {}, { type }) : {};
 }
 
-export function answerToWire(
-  { type }: CallRequest,
-  outcome: Outcome<unknown>,
-  version: number | undefined,
-): dwcp.IVmCall {
+export function answerToWire({ type }: CallRequest, outcome: Outcome<unknown>): dwcp.IVmCall {
   if (!outcome.ok) return errorToWire(outcome.error);
-  if (version === jsonCalls.PROTOCOL_VERSION) return jsonCalls.writeAnswer(type, outcome.value);
   return { answer: { [type]: outcome.value } };
 }
 
 export function errorToWire(error: DwcpError): dwcp.IVmCall {
   const { code: errorCode, message: errorMessage, hint: errorHint } = error;
-  const flag = error instanceof MissingStateError && { isStateMissing: true };
-  return { errorCode, errorMessage, errorHint, ...flag };
+  return { errorCode, errorMessage, errorHint };
 }
 
 export function answerFromWire(
@@ -80,24 +71,17 @@ export function answerFromWire(
   { peer, request: { type } }: { readonly peer: string; readonly request: CallRequest },
   wire: dwcp.VmCall,
 ): Outcome<unknown> {
-  const errorClass = wire.isStateMissing ? MissingStateError : DwcpError;
   if (wire.errorCode !== '')
-    return failed(errorFromWire(wire.errorCode, wire.errorMessage, wire.errorHint, errorClass));
-  const { answer, answerJson } = wire;
-  const value = answer ? Reflect.get(answer, type) : jsonCalls.readAnswer(type, answerJson);
+    return failed(errorFromWire(wire.errorCode, wire.errorMessage, wire.errorHint));
+  const value = wire.answer ? Reflect.get(wire.answer, type) : undefined;
   const checked = answerSchemas[type]?.safeParse(value);
   if (checked === undefined || checked.success) return succeeded(checked?.data);
   return failed(protocolViolation(`the answer of ${peer} to the request ${type} is malformed`));
 }
 
-export function errorFromWire(
-  errorCode: string,
-  errorMessage: string,
-  hint: string,
-  errorClass: typeof DwcpError = DwcpError,
-): DwcpError {
+export function errorFromWire(errorCode: string, errorMessage: string, hint: string): DwcpError {
   const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
     ? (errorCode as ErrorCode)
     : 'ERR_DWCP_PROTOCOL';
-  return new errorClass(code, errorMessage, hint === '' ? {} : { hint });
+  return new DwcpError(code, errorMessage, hint === '' ? {} : { hint });
 }

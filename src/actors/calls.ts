@@ -56,7 +56,7 @@ type PeerCallsMessage =
 interface PeerCallDependencies<Request> {
   readonly links: PeerLinks;
   readonly random: Random;
-  readonly serve: (request: Request, done: Completion<unknown>, peer: string) => void;
+  readonly serve: (request: Request, done: Completion<unknown>) => void;
 }
 
 interface ProgressSubscriber {
@@ -141,8 +141,7 @@ class PeerCallActor<Request extends CallRequest> {
         const { id, peer, request, outcome } = message;
         this.#incomingCallCount -= 1;
         this.#progressSubscribers.delete(`${peer} ${id}`);
-        const version = this.#dependencies.links.protocolVersionOf(peer);
-        return this.#send(peer, { id, ...answerToWire(request, outcome, version) }, context);
+        return this.#send(peer, { id, ...answerToWire(request, outcome) }, context);
       }
     }
   }
@@ -154,8 +153,7 @@ class PeerCallActor<Request extends CallRequest> {
     this.#pendingCalls.set(id, { ...call, sentUs: context.nowUs() });
     restartAnswerTimer(call, context);
     const progressFlag = onProgress && { takesProgress: true };
-    const version = this.#dependencies.links.protocolVersionOf(peer);
-    this.#send(peer, { id, ...requestToWire(request, version), ...progressFlag }, context);
+    this.#send(peer, { id, ...requestToWire(request), ...progressFlag }, context);
   }
 
   #onCallProgress(call: OutgoingCall & { readonly sentUs: number }, context: Context): void {
@@ -188,7 +186,7 @@ class PeerCallActor<Request extends CallRequest> {
     const served = { type: 'served', id, peer, request } as const;
     const done = context.completion<unknown>((outcome) => ({ ...served, outcome }));
     context.effect(() =>
-      callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer, peer), done),
+      callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer), done),
     );
   }
 

@@ -82,7 +82,7 @@ function caveatsOf({ isKept, isCurrent }: EventListing): readonly string[] {
   if (!isCurrent) return ['this host has no quorum, so later events may be missing'];
   if (isKept) return [];
   return [
-    'the cluster keeps no history until every host runs a release after 0.3.0; see recent migrations with: dwcp moves',
+    'the cluster keeps no history until 0.4.0 or later has run on every host; see recent migrations with: dwcp moves',
   ];
 }
 

@@ -27,12 +27,10 @@ export interface HostRestoreOptions extends HostDrainOptions {
   readonly endWitness?: true;
 }
 
-/** The host is off, embeds dwcp without an agent, or it or the asked agent runs 0.3.0. */
+/** The host is off, or embeds dwcp without an agent. */
 const CANNOT_ASK_CODES: readonly ErrorCode[] = [
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_UNSUPPORTED',
-  'ERR_DWCP_USAGE',
-  'ERR_DWCP_PROTOCOL',
 ];
 
 export function drainHost(host: string, options: HostDrainOptions): Promise<void> {
@@ -146,14 +144,8 @@ async function fetchVmNamesOfHost(client: AdminClient, host: string): Promise<re
   return (await fetchClusterMember(client, host))?.vms ?? [];
 }
 
-/** An agent of 0.3.0 cannot tell. */
 async function fetchStoppedVms(client: AdminClient, host: string): Promise<readonly string[]> {
-  try {
-    return (await client.call('listStoppedVms', { host })).names;
-  } catch (error) {
-    if (error instanceof DwcpError && error.code === 'ERR_DWCP_PROTOCOL') return [];
-    throw error;
-  }
+  return (await client.call('listStoppedVms', { host })).names;
 }
 
 /** A start or migration may have been under way when the plan was made. */

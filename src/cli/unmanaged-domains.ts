@@ -1,7 +1,6 @@
 /** The part of `dwcp vm list` about libvirt's domains that are no VMs of the cluster. */
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { UnmanagedDomain } from '../ports/domains.ts';
-import { DwcpError } from '../util/errors.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { formatTable, type JsonOption, printResult } from './output.ts';
 
@@ -16,11 +15,7 @@ export async function unmanagedDomainLines(
   { json }: JsonOption,
 ): Promise<readonly string[]> {
   if (json) return [];
-  const domains = await fetchUnmanagedDomains(client).catch((error: unknown) => {
-    // An agent of 0.3.0 lacks the call.
-    if (error instanceof DwcpError && error.code === 'ERR_DWCP_PROTOCOL') return [];
-    throw error;
-  });
+  const domains = await fetchUnmanagedDomains(client);
   return domains.length === 0 ? [] : ['', formatUnmanagedDomains(domains)];
 }
 

@@ -6,8 +6,8 @@ export interface Settings {
   list(): readonly Setting[];
   /**
    * Changes a setting on every host that does not override it; null restores the default. Rejects
-   * with `ERR_DWCP_USAGE` for a bad key or value, and with `ERR_DWCP_UNSUPPORTED` while a host runs
-   * 0.3.0. Under `pbft` it rejects with `ERR_DWCP_CONSENT` until enough voters have set the same value.
+   * with `ERR_DWCP_USAGE` for a bad key or value, and with `ERR_DWCP_UNSUPPORTED` before data
+   * format 6. Under `pbft` it rejects with `ERR_DWCP_CONSENT` until enough voters have set the same value.
    */
   set(key: string, value: SettingValue | null): Promise<void>;
 }

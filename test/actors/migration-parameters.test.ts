@@ -4,16 +4,14 @@ import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import { buildMigrationParameters } from '../../src/actors/migration/parameters.ts';
 import { encodeParameters } from '../../src/actors/migration/wire.ts';
 import { decodeParameters } from '../../src/actors/migration/wire-decode.ts';
-import { encodeLaunch, parseLaunch } from '../../src/actors/migration/wire-launch.ts';
+import { parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import { requireArgumentLimits } from '../../src/hypervisors/qemu/launch-arguments.ts';
 import { DEFAULT_SETTINGS } from '../../src/protocols/settings/table.ts';
 
 function parametersWithLaunchLength(length: number): ReturnType<typeof buildMigrationParameters> {
   const launch = {
     ...BARE_LAUNCH,
-    folder: 'x'.repeat(
-      length - encodeLaunch('qemu', BARE_LAUNCH).length + BARE_LAUNCH.folder.length,
-    ),
+    folder: 'x'.repeat(length - JSON.stringify(BARE_LAUNCH).length + BARE_LAUNCH.folder.length),
   };
   const vm = {
     kind: 'qemu',

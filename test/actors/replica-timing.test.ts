@@ -56,7 +56,7 @@ test('one follower that loses its connection does not depose the leader', () => 
   replicas.end();
 });
 
-test('heartbeats satisfy a follower with the timeout of 0.3.0, and are as rare as there when idle', () => {
+test('heartbeats satisfy a follower with a timeout of 150 ms, and are as rare as its own when idle', () => {
   assert.ok(timing.heartbeatUs < timingFor(150).electionUs);
   const { replicas } = startedReplicas();
   replicas.run(5 * SECOND_US);

@@ -2,14 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
 import { ReceivedWarnings } from '../../src/actors/migration/received-warnings.ts';
-import { attachWarningsToReply, encodeMessage } from '../../src/actors/migration/wire.ts';
+import { attachWarningsToReply } from '../../src/actors/migration/wire.ts';
 import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import {
   WARNING_LENGTH_MAX,
   WARNINGS_MAX,
   WarningCollector,
 } from '../../src/protocols/migration/warnings.ts';
-import { succeeded } from '../../src/util/errors.ts';
 import { asReceived } from '../../src/util/protobuf.ts';
 
 test("the source keeps only the destination's latest note on a topic, and reports each migration warning once", () => {
@@ -37,14 +36,4 @@ test("a peer's warnings are limited in number and length, and stripped of termin
   assert.equal(received.warnings.length, WARNINGS_MAX);
   assert.equal(received.warnings.at(-1), 'and 85 more');
   assert.ok(received.warnings.every((w) => w.length <= WARNING_LENGTH_MAX && /^[ -~]+$/.test(w)));
-});
-
-test('a destination without warnings still confirms all that a source of 0.3.0 listens for', () => {
-  const envelope = encodeMessage('m', { type: 'prepareReply', outcome: succeeded({}) });
-  attachWarningsToReply(envelope, null);
-  assert.equal(envelope.prepareReply?.canRecheck, true);
-  assert.equal(
-    envelope.prepareReply?.remarks?.honoured?.toSorted().join(' '),
-    'attachments bitmaps checkpoints confinement namedFiles portData settings snapshots',
-  );
 });

@@ -8,7 +8,6 @@ import type { ForwardedRequest } from '../../src/actors/vms/requests.ts';
 import { MigrationForwarder } from '../../src/agent/admin/forwarding.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
-import { NO_RULES } from '../../src/ports/placement.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { PendingCalls } from '../../src/util/pending-calls.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -25,17 +24,16 @@ function refusingActor(error: DwcpError): object {
 }
 
 for (const hint of ['Free some memory.', '']) {
-  test(`a host of 0.3.0 gets a migration's error ${hint ? 'with' : 'without'} a hint as its call's, and a later one in the report`, async () => {
+  test(`another host gets a migration's error ${hint ? 'with' : 'without'} a hint in the report`, async () => {
     const error = new DwcpError('ERR_DWCP_NO_ROOM', '"b" lacks memory', hint ? { hint } : {});
     const view = { causes: new Causes(), migrations: new Map() };
-    const links = { protocolVersionOf: (peer: string) => (peer === 'old' ? 1 : 2) };
     const calls = new MigrationCalls(
-      { self: 'a', node: refusingActor(error), random, view, links } as never,
+      { self: 'a', node: refusingActor(error), random, view } as never,
       { group: () => ({ consensus: { engine: 'raft' } }) } as never,
     );
-    const serve = (method: string, message: Uint8Array, peer = 'old'): Promise<Uint8Array> => {
+    const serve = (method: string, message: Uint8Array): Promise<Uint8Array> => {
       const request = { type: 'admin', method, message, operator: 'root' } as const;
-      return toPromise((done) => runStepsWithoutClock(calls.answer(request, peer), done));
+      return toPromise((done) => runStepsWithoutClock(calls.answer(request), done));
     };
     const message = adminMethods.migrate.requestSerialize({ guest: 'web', to: 'b' });
     await assert.rejects(serve('stopVm', message), /takes no forwarded request stopVm/);
@@ -44,40 +42,12 @@ for (const hint of ['Free some memory.', '']) {
       via: 'command',
       by: 'root',
     });
-    await assert.rejects(serve('follow', key), (thrown) => {
-      assert.deepEqual(thrown, error);
-      assert.notEqual(thrown, error);
-      return true;
-    });
-    const report = dwcp.MigrationReport.decode(await serve('follow', key, 'new'));
+    const report = dwcp.MigrationReport.decode(await serve('follow', key));
     assert.deepEqual([report.error?.code, report.error?.hint], [error.code, hint]);
   });
 }
 
-test('a migration that breaks a rule is not passed on, because its source may run 0.3.0', async () => {
-  const node = {
-    id: 'a',
-    group: () => ({ consensus: { engine: 'raft' } }),
-    owners: () => [{ vm: 'web', owner: 'b' }],
-    guests: () => [],
-    placement: { attribute: () => {} },
-  } as unknown as DwcpNode;
-  const error = new DwcpError('ERR_DWCP_PLACEMENT', 'the wrong region');
-  const rules = new Map([['web', { ...NO_RULES, requires: { region: ['eu'] } }]]);
-  actorsByNode.set(node, {
-    calls: new PendingCalls(),
-    placement: { rules, actor: refusingActor(error) },
-    random,
-    vms: { call: () => assert.fail('nothing is passed on') },
-  } as unknown as NodeActors);
-  const { requestSerialize, requestDeserialize } = adminMethods.migrate;
-  const request = requestDeserialize(requestSerialize({ guest: 'web', to: 'c' }));
-  const forwarder = new MigrationForwarder(node);
-  await assert.rejects(forwarder.migrate(request, 'root').done, error);
-  await assert.rejects(forwarder.check(request, 'root'), error);
-});
-
-test('a migration is not passed on to a source of 0.3.0 that would ignore one of its options', async () => {
+test('a migration is not passed on to a source that would ignore one of its options', async () => {
   const node = {
     id: 'a',
     group: () => ({ consensus: { engine: 'raft' } }),
@@ -86,9 +56,9 @@ test('a migration is not passed on to a source of 0.3.0 that would ignore one of
     placement: { attribute: () => {} },
   } as unknown as DwcpNode;
   const asked: string[] = [];
-  const call = (_: string, { method }: { method: string }, done: Completion<never>) => {
+  const call = (_: string, { method }: { method: string }, done: Completion<Uint8Array>) => {
     asked.push(method);
-    done(failed(new DwcpError('ERR_DWCP_USAGE', 'a forwarded request: method: Invalid option')));
+    done(succeeded(adminMethods.listMigrateOptions.responseSerialize({ names: ['to'] })));
   };
   actorsByNode.set(node, {
     calls: new PendingCalls(),
@@ -127,7 +97,6 @@ test("an operator's check, limit and cancellation reach the source", async () =>
   };
   actorsByNode.set(node, {
     calls: new PendingCalls(),
-    placement: { rules: new Map() },
     vms: { call },
     random,
     view: { links: new Set(['b']), causes: new Causes() },

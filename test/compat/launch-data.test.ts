@@ -1,8 +1,8 @@
-/** Launch data and endpoints that real agents of 0.3.0 sent each other, with QEMU and with libvirt. */
+/** Launch data and endpoints that real agents sent each other, and so have in their records, with QEMU and with libvirt. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { encodeLaunch, parseLaunch } from '../../src/actors/migration/wire-launch.ts';
+import { parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import { pickDiskDescription } from '../../src/hypervisors/vmm/disk-parameters.ts';
 import type { MigratedKind } from '../../src/ports/hypervisor.ts';
 import { endpointSchema } from '../../src/ports/vmm/endpoint.ts';
@@ -21,12 +21,12 @@ const SAVED: Readonly<Record<string, SavedMigration>> = JSON.parse(
 /** A destination needs none of these to check the VM. A plain QEMU must still list its `namedFiles`. */
 const OPTIONAL_PARTS = [
   ...Object.keys(EMPTY_LAUNCH).filter((part) => part !== 'namedFiles'),
-  ...['awaitsStart', 'bitmaps', 'watched', 'pidFile', 'snapshots', 'portData'],
+  ...['bitmaps', 'watched', 'pidFile', 'snapshots', 'portData'],
 ];
 /** These are dropped if they are malformed. */
-const LENIENT_PARTS = ['awaitsStart', 'memoryBlocks'];
-/** 0.3.0 sends these for the releases before it. */
-const UNREAD_PARTS = ['taps', 'expectations', 'namesByKeptDisks'];
+const LENIENT_PARTS = ['memoryBlocks'];
+/** Only releases before 0.4.0 read these. */
+const UNREAD_PARTS = ['taps', 'expectations', 'namesByKeptDisks', 'awaitsStart'];
 const REFUSAL = { code: 'ERR_DWCP_PROTOCOL' };
 
 for (const [name, { kind, launch: sent, endpoint }] of Object.entries(SAVED)) {
@@ -34,8 +34,8 @@ for (const [name, { kind, launch: sent, endpoint }] of Object.entries(SAVED)) {
   const disks = sent.disks.copied.map(pickDiskDescription);
   const parse = (changes: object): Launch => parseLaunch(kind, { ...sent, ...changes }, disks);
 
-  test(`${name}: nothing that 0.3.0 sends is lost, and a later release's key is ignored`, () => {
-    const sentOn = JSON.parse(encodeLaunch(kind, parse({ later: 1 })));
+  test(`${name}: nothing is lost, and a later release's key is ignored`, () => {
+    const sentOn = JSON.parse(JSON.stringify(parse({ later: 1 })));
     assert.deepEqual(sentOn, { ...EMPTY_LAUNCH, ...launch });
     assert.deepEqual(endpointSchema.parse({ ...endpoint, later: 1 }), endpoint);
   });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { summarizeVerification } from '../../src/actors/migration/comparison.ts';
 import { succeeded } from '../../src/util/errors.ts';
 import { assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
@@ -82,19 +81,4 @@ test('a result for pages that were not sent aborts the migration', () => {
   });
   while (world.advance(0));
   assert.deepEqual([world.settledBy, world.guest.copies.source], ['stayed', 'running']);
-});
-
-test('a destination of 0.3.0 is not asked, and the receipt does not say verified', () => {
-  const { world, steps } = worldWith({
-    tamperInput: (input) =>
-      input.type === 'message' && input.message.type === 'prepareReply'
-        ? { ...input, message: { ...input.message, lacksReadBack: true } }
-        : input,
-  });
-  while (world.advance(0));
-  assertMigrated(world);
-  assert.deepEqual(steps, ['round', 'stopAndCopy']);
-  const { verified, unverifiedReason } = summarizeVerification(world.verification, false);
-  assert.equal(verified, null);
-  assert.match(unverifiedReason ?? '', /did not read its RAM back, because b runs dwcp 0\.3\.0/);
 });

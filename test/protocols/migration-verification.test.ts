@@ -157,30 +157,22 @@ function migrateWithout(field: string): string {
   return `${world.settledBy}: ${errors.join()}`;
 }
 
-test('a host that does not offer keyed digests in runs is refused, and the VM stays', () => {
+test('a migration without a digest key is refused, and the VM stays', () => {
   assert.equal(migrateWithout('nothing'), 'moved: ');
-  for (const field of ['digestKey', 'usesDigestKey', 'takesDigestRuns', 'takesDiskRuns'])
-    assert.match(migrateWithout(field), /^stayed: .*cannot compare pages/, field);
+  assert.match(migrateWithout('digestKey'), /^stayed: .*cannot compare pages/);
 });
 
-test('a difference pauses the VM, unless the source runs 0.3.0: then it is only reported', () => {
-  const migrateDamaged = (lostField: string) => {
-    const world = new MigrationWorld({
-      verify: 'after',
-      pageCount: 64,
-      damagedPage: 7,
-      tamper: (effect) => {
-        if (effect.type !== 'send' || effect.message.type !== 'digestBlock') return [effect];
-        const envelope = encodeMessage('m1', effect.message);
-        Reflect.deleteProperty(envelope.digestBlock ?? {}, lostField);
-        const decoded = decodeMessage('m1', asReceived(dwcp.Envelope, envelope));
-        assert.ok(decoded.ok && decoded.value !== null);
-        return [{ ...effect, message: decoded.value }];
-      },
-    });
-    while (world.advance(0));
-    return [world.verification?.differentPages, world.guest.copies.destination];
-  };
-  assert.deepEqual(migrateDamaged('nothing'), [1, 'stopped']);
-  assert.deepEqual(migrateDamaged('keepsCopy'), [1, 'running']);
+test('a difference pauses the VM', () => {
+  const world = new MigrationWorld({ verify: 'after', pageCount: 64, damagedPage: 7 });
+  while (world.advance(0));
+  assert.equal(world.verification?.differentPages, 1);
+  assert.equal(world.guest.copies.destination, 'stopped');
+});
+
+test('a host of 0.4.0 is told all that it needs to verify a migration, and to pause for a difference', () => {
+  const { prepareReply } = encodeMessage('m1', { type: 'prepareReply', outcome: succeeded({}) });
+  const fields = ['usesDigestKey', 'takesDigestRuns', 'takesDiskRuns', 'readsRamBack'] as const;
+  for (const field of fields) assert.equal(prepareReply?.[field], true, field);
+  const block = { type: 'digestBlock', firstPage: 0, digests: [], last: true } as const;
+  assert.equal(encodeMessage('m1', block).digestBlock?.keepsCopy, true);
 });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { dwcp } from '#wire';
 import { encodeHeader } from '../../src/actors/embedder/streams/header.ts';
 import {
   decodeStreamMessage,
@@ -200,12 +199,6 @@ test("a peer's header that is too large, too deeply nested or not JSON never rea
     const bytes = encodeStreamMessage({ id: 1, type: 'opening', name: 'x', header });
     assert.equal(decodeStreamMessage(bytes), null, header.slice(0, 10));
   }
-});
-
-test('a refusal tells a writer of 0.3.0 that the header was understood', () => {
-  const cause = failure('ERR_DWCP_NO_HANDLER', 'b accepts no stream of this name');
-  const sent = encodeStreamMessage({ id: 7, type: 'failed', failure: cause });
-  assert.equal(dwcp.StreamMessage.decode(sent).failed?.sawHeader, true);
 });
 
 test('without a data connection a new stream fails at once, and an open one after its grace period', () => {

@@ -3,7 +3,6 @@
 import { type admin, dwcp } from '#wire';
 import type { MigrateOptions, MigrationProgress, MigrationReceipt, MoveCheck } from '../../api.ts';
 import type { Guarded } from '../../ports/lease.ts';
-import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { hostOfStoppedVm } from '../../protocols/vms/stopped/host.ts';
@@ -50,13 +49,7 @@ export function* findRemoteMigration(
   const source = ownership.get(vm)?.owner ?? hostOfStoppedVm(vm, knowledge);
   if (source === null || source === knowledge.self) return null;
   yield* openLinkTo(node, source);
-  // The program already has the migration's id, and 0.3.0 would choose another.
-  if (node.vms.protocolVersionOf(source) !== PROTOCOL_VERSION_OF_0_3_0)
-    return new RemoteMigration(node, source, migrationId);
-  const what = `"${vm}" is on "${source}", whose dwcp 0.3.0 takes no migrations from another host's program`;
-  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Make the call there, or upgrade that host.',
-  });
+  return new RemoteMigration(node, source, migrationId);
 }
 
 /** A large cluster opens links on demand, which a survey does. */
@@ -99,10 +92,7 @@ export class RemoteMigration {
   }
 
   *follow(key: Uint8Array, follower: MigrationFollower): Steps<MigrationReceipt> {
-    const { vms } = this.#node;
-    const { clock } = vms;
-    // 0.3.0 fails the call with the migration's own error.
-    const mayAskAgain = vms.protocolVersionOf(this.#source) !== PROTOCOL_VERSION_OF_0_3_0;
+    const { clock } = this.#node.vms;
     let answeredUs = clock.nowUs();
     while (!follower.isAbandoned()) {
       // A cancellation is repeated, because a broken link may have lost it.
@@ -117,7 +107,7 @@ export class RemoteMigration {
         if (progress) follower.onProgress(progressFromWire(progress));
         if (receipt) return receiptFromWire(receipt);
         if (error) throw errorFromWire(error.code, error.message, error.hint);
-      } else if (!answer.error.isRetryable || !mayAskAgain) throw answer.error;
+      } else if (!answer.error.isRetryable) throw answer.error;
       else if (clock.nowUs() - answeredUs > SILENCE_US_MAX) break;
       yield* sleep(clock, POLL_INTERVAL_MS);
     }

@@ -39,7 +39,7 @@ export interface OwnerOptions {
    * committed. Proposals then wait for it, so that even a new cluster's first VMs use that format.
    */
   readonly expectsFormatUpgrade: () => boolean;
-  /** Whether the cluster's data format has the history. A host of 0.3.0 cannot read a note. */
+  /** Whether the cluster's data format has the history. */
   readonly acceptsNotes: () => boolean;
   /**
    * Called if the log rejects this agent's start because the host was removed from the cluster. The

@@ -4,7 +4,6 @@
  */
 
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
-import { FEATURES_FOR_0_3_0 } from '../../protocols/compat/announcements.ts';
 import { ENCRYPTION_FEATURES, requiredFeaturesFor } from '../../protocols/link/encryption.ts';
 import {
   type AdvertisedAddresses,
@@ -43,7 +42,6 @@ export class LinkHandshakeFactory {
       peer: peer.id,
       incarnation,
       features: [
-        ...FEATURES_FOR_0_3_0,
         ...ENCRYPTION_FEATURES,
         ...contentCacheFeatures(links.bulk),
         ...rdmaFeatures(rdma),

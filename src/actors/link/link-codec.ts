@@ -2,7 +2,6 @@
 
 import type { LinkMode } from '../../ports/link-mode.ts';
 import type { BandwidthProbe, BulkLink } from '../../ports/transport.ts';
-import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import {
   chooseEncoding,
   type EncodingFacts,
@@ -27,7 +26,6 @@ export class LinkCodecSelector {
   readonly #migrationIdsForcingEncoding = new Set<string>();
   #settings: CodecSettings;
   #bulk: BulkLink | null = null;
-  #isPeerCurrent = false;
   #activeProbe: { readonly probe: BandwidthProbe; readonly startedAtUs: number } | null = null;
 
   constructor(links: LinksOptions, peer: string, mode: LinkMode) {
@@ -37,9 +35,8 @@ export class LinkCodecSelector {
   }
 
   /** Takes a new bulk link. What was learned over the last one is kept. */
-  prepare(bulk: BulkLink, protocolVersion: number): void {
+  prepare(bulk: BulkLink): void {
     this.#bulk = bulk;
-    this.#isPeerCurrent = protocolVersion > PROTOCOL_VERSION_OF_0_3_0;
     this.#applyCodecPolicy();
   }
 
@@ -125,7 +122,6 @@ export class LinkCodecSelector {
     const networkBytesPerSec = this.#networkRate.bytesPerSec;
     return {
       networkBytesPerSec,
-      isPeerCurrent: this.#isPeerCurrent,
       isEncodingForced: this.#migrationIdsForcingEncoding.size > 0,
       ...this.#settings,
     };

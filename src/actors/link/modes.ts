@@ -106,9 +106,9 @@ export class LinkModeController {
   }
 
   /** Applies the current mode's settings to a new bulk link. */
-  prepare(bulk: BulkLink, protocolVersion: number): void {
+  prepare(bulk: BulkLink): void {
     this.#applyLinkSettings(bulk, this.#settings);
-    this.codecSelector.prepare(bulk, protocolVersion);
+    this.codecSelector.prepare(bulk);
   }
 
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */

@@ -7,7 +7,7 @@ import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const RDMA_FEATURE = 'rdma';
-/** Without this feature, a host of 0.3.0 uses only the ring buffers. */
+/** Without this feature, a peer uses only the ring buffers. */
 const RDMA_ZERO_COPY_FEATURE = 'rdma-windows';
 
 export interface RdmaPlan {

@@ -59,14 +59,14 @@ export class ReusableBulkLink {
     return current.bulk.setKeys(keys) ? current.bulk : null;
   }
 
-  #open(keys: BulkKeys | null, { peerIncarnation, version }: LinkAgreement): BulkLink {
+  #open(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
     const onSend = this.#onSend;
     const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys, onSend });
     bulk.setMaxBandwidth(this.#maxBytesPerSec);
-    this.#modeController.prepare(bulk, version);
+    this.#modeController.prepare(bulk);
     this.#current = { bulk, peerIncarnation };
     return bulk;
   }

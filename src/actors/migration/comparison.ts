@@ -53,6 +53,6 @@ export function mismatchErrorOf(receipt: MigrationReceipt): DwcpError | null {
   const what = `"${guest}" arrived different on ${to}: ${differentPages} of ${comparedPages} compared pages differ from what it had on ${from}, ${where}`;
   const keptImages = damagedDisks.length === 0 ? '' : ' and its images';
   return new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what, {
-    hint: `${to} pauses the VM, unless it runs dwcp 0.3.0. ${from} keeps its frozen process${keptImages}, and its log names the first page. Look for bad memory, and for a device or process that writes to the VM without going through QEMU. See what to decide with: dwcp status --check`,
+    hint: `${to} pauses the VM. ${from} keeps its frozen process${keptImages}, and its log names the first page. Look for bad memory, and for a device or process that writes to the VM without going through QEMU. See what to decide with: dwcp status --check`,
   });
 }

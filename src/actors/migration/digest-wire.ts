@@ -4,17 +4,6 @@ import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../ports/mem
 import { isRepeatedDigestRun } from '../../protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../protocols/migration/types.ts';
 
-/** What every destination says as it accepts a migration. A source of 0.3.0 checks less without it. */
-export const DIGEST_ABILITIES = {
-  usesDigestKey: true,
-  takesDigestRuns: true,
-  takesDiskRuns: true,
-} as const;
-
-export function hasDigestAbilities(reply: dwcp.PrepareReply): boolean {
-  return reply.usesDigestKey && reply.takesDigestRuns && reply.takesDiskRuns;
-}
-
 export function encodeDigests(digests: Digests): dwcp.IDigestBlock {
   const [first, ...runs] = digests.map((run) => ({
     digests: run.bytes,

@@ -19,7 +19,6 @@ import { PAGE_BYTES } from '../../util/pages.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
-import { encodeLaunch } from './wire-launch.ts';
 
 export interface MigrationHostSettings {
   readonly volumes?: HostVolumes | undefined;
@@ -92,7 +91,7 @@ export function buildMigrationParameters(
   if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
   const isPostcopyDefault =
     postcopyDefaultOf(options, settings) && !description.skipsDefaultPostcopy;
-  const launchJson = encodeLaunch(kind, launch);
+  const launchJson = JSON.stringify(launch);
   if (launchJson.length > JSON_FIELD_BYTES_MAX)
     return failed(launchConfigTooLargeError(description, launchJson));
   return succeeded({

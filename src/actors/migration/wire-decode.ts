@@ -9,7 +9,6 @@ import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import { DISKS_MAX } from '../../ports/vmm/disk-parameters.ts';
 import { endpointSchema } from '../../ports/vmm/endpoint.ts';
-import { mayDifferFalsely } from '../../protocols/compat/migration.ts';
 import {
   JSON_FIELD_BYTES_MAX,
   type MigrationMessage,
@@ -30,7 +29,7 @@ import { isJsonObject, readJson } from '../../util/input/json.ts';
 import { described, guestName } from '../../util/input/schemas.ts';
 import { describeIssue, mainIssueOf, PARSE_OPTIONS } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { decodeDigests, hasDigestAbilities } from './digest-wire.ts';
+import { decodeDigests } from './digest-wire.ts';
 import { VERIFY_MODES } from './wire.ts';
 import { parseLaunch } from './wire-launch.ts';
 
@@ -222,12 +221,7 @@ function decodePrepareReply(reply: dwcp.PrepareReply): MigrationMessage {
     readJsonField(reply.endpointJson, 'endpointJson'),
     PARSE_OPTIONS,
   );
-  return {
-    type: 'prepareReply',
-    outcome: succeeded(endpoint),
-    ...(!hasDigestAbilities(reply) && { lacksDigestAbilities: true }),
-    ...(!reply.readsRamBack && { lacksReadBack: true }),
-  };
+  return { type: 'prepareReply', outcome: succeeded(endpoint) };
 }
 
 function decodeEarlyResult(wire: dwcp.EarlyResult): MigrationMessage {
@@ -248,7 +242,6 @@ function decodeDigestBlock(block: dwcp.DigestBlock): MigrationMessage & { type: 
     firstPage: requireWholeNumber(block.firstPage, 'firstPage'),
     digests,
     last: block.last,
-    ...(mayDifferFalsely(block) && { mayDifferFalsely: true }),
   };
 }
 

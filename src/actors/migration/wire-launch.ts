@@ -9,7 +9,6 @@ import { domainLaunchSchema } from '../../ports/libvirt/launch-data.ts';
 import { qemuLaunchSchema } from '../../ports/qemu/launch-data.ts';
 import { stoppedLaunchSchema } from '../../ports/stopped-vm.ts';
 import { type Launch, launchSchema } from '../../ports/vmm/launch-data.ts';
-import { QEMU_LAUNCH_FOR_0_3_0 } from '../../protocols/compat/migration.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatValue } from '../../util/input/invalid.ts';
@@ -27,10 +26,6 @@ const HINT_BY_PART: Readonly<Record<PropertyKey, string>> = {
   attachments: 'Name interfaces with letters, digits, ".", "-" and "_".',
   namedFiles: 'Shorten long backing chains.',
 };
-
-export function encodeLaunch(kind: MigratedKind, launch: Launch): string {
-  return JSON.stringify({ ...launch, ...(kind === 'qemu' && QEMU_LAUNCH_FOR_0_3_0) });
-}
 
 /** Throws `ERR_DWCP_PROTOCOL` if a part is missing or malformed, or if the copied disks are not `disks`. */
 export function parseLaunch(

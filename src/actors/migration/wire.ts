@@ -2,12 +2,14 @@
 
 import type { dwcp } from '#wire';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
-import { HONOURED_FOR_0_3_0, PREPARE_REPLY_FOR_0_3_0 } from '../../protocols/compat/migration.ts';
+import {
+  DIGEST_BLOCK_FOR_0_4_0,
+  PREPARE_REPLY_FOR_0_4_0,
+} from '../../protocols/compat/migration.ts';
 import type { MigrationMessage, MigrationParameters } from '../../protocols/migration/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
-import { DIGEST_ABILITIES, encodeDigests } from './digest-wire.ts';
-import { encodeLaunch } from './wire-launch.ts';
+import { encodeDigests } from './digest-wire.ts';
 
 /** In the order of the values of `dwcp.VerifyMode`. */
 export const VERIFY_MODES = ['after', 'strict', 'off'] as const;
@@ -34,9 +36,7 @@ export function attachWarningsToReply(
   migrationWarnings: MigrationWarnings | null,
 ): void {
   const message = envelope.prepareReply ?? envelope.started ?? envelope.resumed;
-  const isAccepted = envelope.prepareReply && !envelope.prepareReply.errorCode;
-  if (!message || (migrationWarnings === null && !isAccepted)) return;
-  message.remarks = { ...migrationWarnings, honoured: HONOURED_FOR_0_3_0 };
+  if (message && migrationWarnings !== null) message.remarks = migrationWarnings;
 }
 
 function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
@@ -51,9 +51,7 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
         prepareReply: {
           migrationId,
           endpointJson,
-          ...DIGEST_ABILITIES,
-          readsRamBack: true,
-          ...PREPARE_REPLY_FOR_0_3_0,
+          ...PREPARE_REPLY_FOR_0_4_0,
         },
       };
     }
@@ -95,7 +93,13 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
     case 'digestBlock': {
       const { firstPage, digests, last } = message;
       return {
-        digestBlock: { migrationId, firstPage, ...encodeDigests(digests), last, keepsCopy: true },
+        digestBlock: {
+          migrationId,
+          firstPage,
+          ...encodeDigests(digests),
+          last,
+          ...DIGEST_BLOCK_FOR_0_4_0,
+        },
       };
     }
     case 'migrationFailed': {
@@ -117,6 +121,6 @@ export function encodeParameters({
   launch,
   ...parameters
 }: MigrationParameters): dwcp.IPrepareRequest {
-  const launchJson = encodeLaunch(parameters.guestKind, launch);
+  const launchJson = JSON.stringify(launch);
   return { disks: [], ...parameters, launchJson, verify: VERIFY_MODES.indexOf(parameters.verify) };
 }

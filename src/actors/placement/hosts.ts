@@ -40,10 +40,9 @@ export class HostTable {
     this.#reports.delete(peer);
   }
 
-  /** A `queryId` of 0 answers every query. */
   recordFacts(facts: HostFacts, queryId: number, nowUs: number): void {
     if (!this.#linkedPeers.has(facts.name)) return;
-    if (queryId === 0 || queryId >= this.#lastQueryId) this.#openQueryIdByPeer.delete(facts.name);
+    if (queryId >= this.#lastQueryId) this.#openQueryIdByPeer.delete(facts.name);
     else this.#openQueryIdByPeer.set(facts.name, queryId + 1);
     this.#reports.set(facts.name, { facts, atUs: nowUs });
   }

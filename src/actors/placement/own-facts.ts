@@ -4,7 +4,6 @@ import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
 import type { QemuCapabilities, QemuCapabilityProbe } from '../../ports/vmm/host.ts';
-import { VM_FROZEN_SUFFIX } from '../../protocols/compat/vm-facts.ts';
 import { LIBVIRT_MACHINE_PROPERTY } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
@@ -87,7 +86,7 @@ function vmFacts(
 ): VmFacts {
   const isMovable = state === 'running' || state === 'paused';
   const isFrozen = migrationId !== null && (state === 'fenced' || state === 'outcomeUnknown');
-  const frozen = isFrozen ? VM_FROZEN_SUFFIX : '';
+  const frozen = isFrozen ? ', and frozen for switchover' : '';
   const obstacle = isMovable ? null : `the VM is in the state ${state}`;
   return {
     name,

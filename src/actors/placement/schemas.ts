@@ -11,7 +11,6 @@ import {
   type PlanGoal,
   RATE_ESTIMATE_SOURCES,
 } from '../../ports/placement.ts';
-import { flagsInReason } from '../../protocols/compat/vm-facts.ts';
 import type { HostFacts, MigrationFacts } from '../../protocols/placement/cluster.ts';
 import { DOWNTIME_MS_MAX } from '../options/migrate-options.ts';
 import { amount, name, text } from '../schemas.ts';
@@ -173,7 +172,6 @@ export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = wireHostReply
       ...(canCheck && { canCheck }),
       ...(isStarting && { isStarting }),
       ...(isFrozen && { isFrozen }),
-      ...flagsInReason(vm.held),
       ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
     })),
   }),

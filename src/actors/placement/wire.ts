@@ -3,7 +3,6 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
-import { HOST_FACTS_FOR_0_3_0 } from '../../protocols/compat/announcements.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import {
@@ -115,7 +114,6 @@ function hostReplyToWire(facts: Omit<HostFacts, 'name'>): dwcp.IHostReply {
   const { vms, machine, cpuFeatures = {} } = facts;
   return {
     ...facts,
-    ...HOST_FACTS_FOR_0_3_0,
     vms: vms.map((vm) => ({ ...vm, ...cpuToWire(vm.cpu, cpuFeatures) })),
     machine: stringListsToWire(machine),
     cpuFeatures: stringListsToWire(cpuFeatures),

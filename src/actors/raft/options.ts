@@ -77,7 +77,7 @@ const IDLE_HEARTBEAT_MAX_US = 1_000_000;
 
 /**
  * Heartbeats are at least this frequent up to an election timeout of a second. That satisfies a
- * follower of 0.3.0, whose default timeout is 150 ms.
+ * follower whose file still sets 150 ms, which used to be the default.
  */
 const COMPATIBLE_HEARTBEAT_US = 100_000;
 

@@ -10,7 +10,6 @@ import type {
   Problem,
 } from '../../api.ts';
 import type { Guarded } from '../../ports/lease.ts';
-import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import { type HostKnowledge, trustsPeers } from '../../protocols/vms/procedure.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
@@ -21,8 +20,7 @@ import { idsOfMigration, newMigrationIds } from '../ids.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import { validateBandwidth, validateGuestName, validateMigrateOptions } from '../options/accept.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
-import type { PeerLinks } from '../router.ts';
-import { errorOf, type NodeView, toProblem } from '../view/view.ts';
+import { type NodeView, toProblem } from '../view/view.ts';
 import type { ForwardedRequest } from './requests.ts';
 
 /** The migration has ended if it has a receipt or an error. */
@@ -43,7 +41,6 @@ export type MigrationMethod =
 
 interface Dependencies extends Pick<PlacementDependencies, 'self' | 'node' | 'random'> {
   readonly view: NodeView;
-  readonly links: PeerLinks;
   readonly placement: SpawnedPlacement;
 }
 
@@ -94,8 +91,8 @@ export class MigrationCalls {
   }
 
   /** Answers another host. */
-  *answer(request: ForwardedRequest, peer: string): Steps<Uint8Array> {
-    const { self, random, view, links } = this.#dependencies;
+  *answer(request: ForwardedRequest): Steps<Uint8Array> {
+    const { self, random, view } = this.#dependencies;
     if (!trustsPeers(this.#knowledge)) {
       const what = `"${self}" takes no requests from other hosts under pbft`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
@@ -124,9 +121,6 @@ export class MigrationCalls {
       }
       case 'follow': {
         const { progress, receipt, error } = this.#reportOf(new TextDecoder().decode(message));
-        // 0.3.0 reads no error in a report.
-        if (error !== null && links.protocolVersionOf(peer) === PROTOCOL_VERSION_OF_0_3_0)
-          throw errorOf(error);
         return encode(dwcp.MigrationReport, {
           progress: progress && progressToWire(progress),
           receipt,

@@ -28,7 +28,7 @@ export const EVENT_KIND_BY_REQUEST: Partial<Record<VmRequest['type'], EventKind>
   alreadyOff: 'stop',
 };
 
-/** It must fit into one frame, also in the base64 of 0.3.0. */
+/** It must fit into one frame. */
 export const FORWARDED_MESSAGE_BYTES_MAX = 675_000;
 
 export function bounded(message: Uint8Array): Uint8Array {
@@ -48,7 +48,6 @@ const forwardedRequestSchema = z.object({
   message: forwardedMessageSchema,
   /** Absent from a program's request. */
   operator: optional(operatorName),
-  /** 0.3.0 neither sends nor reads these. */
   migrationId: optional(z.string().refine(isMigrationId)),
   cause: optional(causeSchema),
   ifHeld: optional(leaseSchema),
@@ -80,7 +79,6 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     vm: vmNameSchema,
     starter: name,
     disks: writtenVolumesSchema,
-    wantsRefusal: z.boolean().optional(),
   }),
   z.object({ type: z.literal('resume'), vm: vmNameSchema, epoch: amount }),
   z.object({

@@ -2,7 +2,6 @@
 
 import type { SlowProcessReport } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmHostServices } from '../../ports/vms.ts';
-import { VM_STARTING_REASON } from '../../protocols/compat/vm-facts.ts';
 import { stillStartingError } from '../../protocols/vms/errors.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
@@ -37,7 +36,7 @@ export class SlowProcessTracker {
     if (facts.ok && !startingVms.has(vm))
       startingVms.set(vm, {
         pid: null,
-        facts: { ...facts.value, held: VM_STARTING_REASON, isStarting: true },
+        facts: { ...facts.value, held: 'the VM is starting', isStarting: true },
       });
     return () => {
       const count = (counts.get(vm) ?? 0) - 1;

@@ -9,7 +9,6 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { VmSurvival } from '../../ports/vms.ts';
-import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import { leaseLostError } from '../../protocols/ownership/guards.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
@@ -44,7 +43,6 @@ import {
   type Definition,
   vmFactsOfSpec,
 } from '../definitions/definition.ts';
-import { requiredStateOf } from '../definitions/domain-contents.ts';
 import type { ClusterEvents } from '../events/cluster-events.ts';
 import { causeOfUnaskedBoot } from '../events/notes.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
@@ -110,11 +108,8 @@ export class VmSubsystem {
   readonly shutdown: ActorRef<ShutdownMessage>;
   readonly migrationCalls: MigrationCalls;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
-  serveForwardedAdminRequest = (
-    _: ForwardedRequest,
-    _peer: string,
-    done: Completion<Uint8Array>,
-  ): void => done(failed(embeddedHostError(this.#dependencies.self)));
+  serveForwardedAdminRequest = (_: ForwardedRequest, done: Completion<Uint8Array>): void =>
+    done(failed(embeddedHostError(this.#dependencies.self)));
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #discovery: DomainDiscovery;
@@ -163,7 +158,7 @@ export class VmSubsystem {
     );
     this.#peerCalls = new PeerCalls(host, VM_CALLS, {
       ...dependencies,
-      serve: (request, done, peer) => this.#servePeer(request, peer, done),
+      serve: (request, done) => this.#servePeer(request, done),
     });
     router.register(VM_CALLS.path, this.#peerCalls.actor, 'lose');
     const { knowledge, domains } = this;
@@ -258,10 +253,6 @@ export class VmSubsystem {
     return this.#dependencies.clock;
   }
 
-  protocolVersionOf(host: string): number | undefined {
-    return this.#dependencies.links.protocolVersionOf(host);
-  }
-
   isLeaseOverdue(vm: string): boolean {
     return this.#lease?.isOverdue(vm) === true;
   }
@@ -300,11 +291,10 @@ export class VmSubsystem {
       ownership.propose([command], LOCAL_LOG_APPLY_TIMEOUT_MS, () => {});
   }
 
-  #servePeer(request: VmCallRequest, peer: string, done: Completion<unknown>): void {
+  #servePeer(request: VmCallRequest, done: Completion<unknown>): void {
     if (request.type === 'admin') {
-      if (request.operator !== undefined)
-        return this.serveForwardedAdminRequest(request, peer, done);
-      return runStepsWithoutClock(this.migrationCalls.answer(request, peer), done);
+      if (request.operator !== undefined) return this.serveForwardedAdminRequest(request, done);
+      return runStepsWithoutClock(this.migrationCalls.answer(request), done);
     }
     const refusal = untrustedPeerRefusal(request, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
@@ -388,8 +378,7 @@ export class VmSubsystem {
         const request = { type: 'admit', vm, stateIsLost: action.stateIsLost } as const;
         return this.#sendRequest(action.host, request, (admitted) => {
           if (!admitted.ok) return answer(succeeded({ type: 'refused', error: admitted.error }));
-          const isStateUnchecked = !action.stateIsLost && this.#skipsStateCheck(action.host, vm);
-          answer(succeeded({ type: 'admitted', hasNoWarnings: admitted.value, isStateUnchecked }));
+          answer(succeeded({ type: 'admitted', hasNoWarnings: admitted.value }));
         });
       }
       case 'check':
@@ -442,15 +431,6 @@ export class VmSubsystem {
       default:
         return this.domains.perform(vm, action, answer);
     }
-  }
-
-  /** A host of 0.3.0 does not look for a domain's NVRAM and TPM state. */
-  #skipsStateCheck(host: string, vm: string): boolean {
-    const { links, ownership } = this.#dependencies;
-    const spec = this.knowledge.specOf(vm);
-    if (spec?.kind !== 'libvirt' || links.protocolVersionOf(host) !== PROTOCOL_VERSION_OF_0_3_0)
-      return false;
-    return requiredStateOf(spec, ownership.history(vm)).length > 0;
   }
 
   #boot(vm: string, plan: BootAction, done: Completion<unknown>): void {

@@ -40,8 +40,7 @@ export function* compareFlushedVolumes(
       throw notSharedError(route, file, "lacks the guest's last writes");
     if (!identity.isDevice) continue;
     const what = `the guest's last writes to ${file} were not compared on ${from} and ${to}`;
-    if (differingBlocks === undefined)
-      warnings.push(`${what}: an agent may not read the device, or runs dwcp 0.3.0`);
+    if (differingBlocks === undefined) warnings.push(`${what}: an agent may not read the device`);
     else if (!writes?.lastWritesTo(file).areKnown)
       warnings.push(`${what}, only a few other blocks: dwcp does not know where they are`);
   }

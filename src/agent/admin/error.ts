@@ -90,7 +90,9 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
   }
   if (error.code === status.UNIMPLEMENTED) {
     const what = `the agent at ${address} lacks this command or option`;
-    return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Upgrade that agent.', cause: error });
+    const hint =
+      'Upgrade that agent. If it runs a release before 0.4.0, upgrade it to 0.4.0 first.';
+    return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint, cause: error });
   }
   if (error.code === status.RESOURCE_EXHAUSTED) {
     const what = `a message to or from the agent at ${address} is too large: ${error.details}`;

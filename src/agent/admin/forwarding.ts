@@ -19,7 +19,6 @@ import {
 } from '../../actors/assembly/remote-migration.ts';
 import { newMigrationIds } from '../../actors/ids.ts';
 import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
-import { checkRules } from '../../actors/placement/spawn.ts';
 import { isUnfinished } from '../../actors/view/view.ts';
 import { bounded, type ForwardedRequest } from '../../actors/vms/requests.ts';
 import type { DwcpNode } from '../../api/node.ts';
@@ -56,8 +55,8 @@ export class MigrationForwarder {
     this.#node = node;
     const actors = actorsByNode.get(node);
     if (actors === undefined) return;
-    actors.vms.serveForwardedAdminRequest = (request, peer, done) =>
-      completeFromPromise(() => this.#serveForwardedRequest(request, peer), done);
+    actors.vms.serveForwardedAdminRequest = (request, done) =>
+      completeFromPromise(() => this.#serveForwardedRequest(request), done);
   }
 
   migrate(
@@ -181,19 +180,15 @@ export class MigrationForwarder {
     return new RemoteMigration(actorsOf(this.#node), found.from, migrationId, operator);
   }
 
-  /** Refuses what an older source would let pass: an option that it lacks, or a broken rule. */
+  /** Refuses an option that an older source would ignore. */
   async #checkForSource(
     source: string,
     request: admin.MigrateRequest,
     operator: string,
   ): Promise<void> {
-    const { placement, calls } = actorsOf(this.#node);
     const options = migrateOptionsFromWire(request);
     await refuseIgnoredOptions(options, `the agent of "${source}"`, () =>
       this.#forwardRead(source, 'listMigrateOptions', operator),
-    );
-    await calls.begin<void>((done) =>
-      checkRules(this.#node.id, placement, request.guest, options, done),
     );
     await this.#run(openLinkTo(actorsOf(this.#node), source));
   }
@@ -230,9 +225,9 @@ export class MigrationForwarder {
     return responseDeserialize(Buffer.from(answer));
   }
 
-  async #serveForwardedRequest(request: ForwardedRequest, peer: string): Promise<Uint8Array> {
+  async #serveForwardedRequest(request: ForwardedRequest): Promise<Uint8Array> {
     if (!Object.hasOwn(READ_HANDLERS, request.method))
-      return this.#run(actorsOf(this.#node).vms.migrationCalls.answer(request, peer));
+      return this.#run(actorsOf(this.#node).vms.migrationCalls.answer(request));
     const method = request.method as ReadMethod;
     return bounded(adminMethods[method].responseSerialize(await READ_HANDLERS[method](this.#node)));
   }

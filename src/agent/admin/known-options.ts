@@ -1,8 +1,14 @@
 /** An agent ignores a request's fields that it does not know, so ask it before sending a new one. */
 import type { MigrateOptions } from '../../api.ts';
 import type { PlanGoal } from '../../ports/placement.ts';
-import { MIGRATE_OPTIONS_OF_0_3_0 } from '../../protocols/compat/migration.ts';
 import { DwcpError } from '../../util/errors.ts';
+
+/** The options of a migration that 0.4.0 obeys, so that nobody needs to ask for them. */
+const OPTIONS_OF_EVERY_AGENT: readonly string[] = [
+  ...['to', 'maxDowntimeMs', 'maxDowntimeCeilingMs', 'throttlePercentMax', 'allowPostcopy'],
+  ...['maxBandwidth', 'verify', 'profile', 'disks', 'diskChoices', 'overwriteDisks', 'hold'],
+  ...['cutoverAt', 'holdIntervalMs', 'sharedRam', 'ignoreRules'],
+];
 
 /** Rejects if `agent` would ignore one of the options. */
 export async function refuseIgnoredOptions(
@@ -11,17 +17,17 @@ export async function refuseIgnoredOptions(
   listKnownOptions: () => Promise<{ readonly names: readonly string[] }>,
 ): Promise<void> {
   const newOptions = Object.entries(options)
-    .filter(([name, value]) => value !== undefined && !MIGRATE_OPTIONS_OF_0_3_0.includes(name))
+    .filter(([name, value]) => value !== undefined && !OPTIONS_OF_EVERY_AGENT.includes(name))
     .map(([name]) => name);
   if (newOptions.length === 0) return;
-  const known = await listKnownOptions().then(({ names }) => names, noneIfCallIsUnknown);
+  const { names: known } = await listKnownOptions();
   refuseIfAny(
     newOptions.filter((name) => !known.includes(name)),
     agent,
   );
 }
 
-/** Throws if the goal of the proposed plan lacks an option that 0.3.0 does not know. */
+/** Throws if an agent that is too old has left an option out of the proposed plan's goal. */
 export function refuseIgnoredPlanOptions(asked: PlanGoal, proposed: PlanGoal): void {
   const names = [
     'maxDowntimeMs',
@@ -41,10 +47,4 @@ function refuseIfAny(ignored: readonly string[], agent: string): void {
   throw new DwcpError('ERR_DWCP_PROTOCOL', `${agent} lacks the option ${ignored.join(', ')}`, {
     hint: 'Upgrade that agent, or omit the option.',
   });
-}
-
-/** 0.3.0 refuses the call with the first code over gRPC, and with the second between agents. */
-function noneIfCallIsUnknown(error: DwcpError): readonly string[] {
-  if (error.code === 'ERR_DWCP_PROTOCOL' || error.code === 'ERR_DWCP_USAGE') return [];
-  throw error;
 }

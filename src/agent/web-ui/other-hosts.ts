@@ -56,7 +56,7 @@ export class OtherHosts {
         .owners()
         .some(({ owner, movingTo }) => owner === host && movingTo);
       if (host === this.#node.id || !isSource) return guests;
-      // An agent of 0.3.0 refuses this request.
+      // The host's VMs are shown even if this second request fails.
       const migrations = await this.#forwarder.migrationsOf(host).catch(() => []);
       outgoing.push(...migrations.filter(({ side }) => side === 'source'));
       return guests;

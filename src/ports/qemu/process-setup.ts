@@ -20,7 +20,7 @@ export const confinementSchema = z.object({
   deniesResourceControl: z.boolean(),
   /** `elevateprivileges=deny`, which a QEMU that drops to its account cannot have. */
   deniesElevation: z.boolean(),
-  /** Unknown for a VM that has not started yet, or whose source runs 0.3.0. */
+  /** Unknown for a VM that has not started yet. */
   umask: z.number().int().optional(),
 });
 

@@ -12,7 +12,7 @@ const STATE_BY_RESULT: Readonly<Record<EventResult, GroupMove['state']>> = {
 
 /**
  * Oldest first. `reported` is what the sources know: their queued and running migrations, and the
- * finished ones, which are all there is while the cluster has hosts of 0.3.0.
+ * finished ones, which are all there is before data format 6.
  */
 export function clusterMoves(
   events: readonly ClusterEvent[],

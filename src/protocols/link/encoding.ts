@@ -26,7 +26,6 @@ export interface EncodingFacts {
   readonly limitBytesPerSec: number;
   /** A migration that does not converge has asked for encoding. */
   readonly isEncodingForced: boolean;
-  readonly isPeerCurrent: boolean;
 }
 
 /** About what one core encodes. A wire that carries more gains little, and loses zero-copy. */
@@ -44,7 +43,6 @@ export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
   );
   return {
     kind: 'adaptive',
-    isPeerCurrent: facts.isPeerCurrent,
     ...(wireRate < Infinity && { wireBytesPerSec: wireRate }),
   };
 }

@@ -1,17 +1,21 @@
 import type { dwcp } from '#wire';
 import type { HostPort } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { olderReleaseRefusal } from '../compat/announcements.ts';
 import { agreedKeyBits } from './encryption.ts';
 import { type EncryptionParameters, KEY_RANDOM_BYTES } from './link-keys.ts';
 import { type NetworkOffer, parseNetworkOffer } from './network-path.ts';
 
 /**
- * The protocol versions that this build supports: 1 is 0.3.0, and 2 is 0.4.0. A release that changes
+ * The protocol versions that this build supports: 2 is 0.4.0, and 3 is 0.5.0. A release that changes
  * what hosts say to each other raises the highest. Features are for what depends on a host's setup.
  */
-const PROTOCOL_VERSION_MIN = 1;
-const PROTOCOL_VERSION_MAX = 2;
+const PROTOCOL_VERSION_MIN = 2;
+const PROTOCOL_VERSION_MAX = 3;
+/**
+ * The hello claims every older version too. An old peer would otherwise refuse the link first, and
+ * never read this host's refusal, which tells its operator how to upgrade.
+ */
+const PROTOCOL_VERSION_CLAIMED_MIN = 1;
 const INCOMPATIBLE_HINT = { hint: 'Check that both hosts run a compatible release of dwcp.' };
 
 /** Where peers reach a host's ports. Behind NAT, it listens on other addresses. */
@@ -102,7 +106,7 @@ export class LinkHandshake {
       this.#options;
     return {
       versionMax: PROTOCOL_VERSION_MAX,
-      versionMin: PROTOCOL_VERSION_MIN,
+      versionMin: PROTOCOL_VERSION_CLAIMED_MIN,
       node: nodeId,
       incarnation,
       requiredFeatures,
@@ -156,16 +160,14 @@ export class LinkHandshake {
   #validateHello(hello: dwcp.LinkHello): DwcpError | null {
     const { peer, features, requiredFeatures } = this.#options;
     const [min, max] = [hello.versionMin, hello.versionMax];
-    if (min > PROTOCOL_VERSION_MAX || max < PROTOCOL_VERSION_MIN) {
+    if (max < PROTOCOL_VERSION_MIN) return olderReleaseError(peer);
+    if (min > PROTOCOL_VERSION_MAX) {
       return new DwcpError(
         'ERR_DWCP_VERSION',
         `${peer} supports protocol versions ${min} to ${max}, but this host supports ${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION_MAX}`,
         { hint: 'Upgrade dwcp on the older of the two hosts.' },
       );
     }
-    const peerFeatures = featuresOf(hello);
-    const tooOld = olderReleaseRefusal(peer, max, peerFeatures);
-    if (tooOld !== null) return tooOld;
     if (hello.node !== peer) {
       return new DwcpError(
         'ERR_DWCP_IDENTITY',
@@ -183,6 +185,7 @@ export class LinkHandshake {
         },
       );
     }
+    const peerFeatures = featuresOf(hello);
     const missingFeature = requiredFeatures.find((feature) => !peerFeatures.includes(feature));
     if (missingFeature !== undefined) {
       return new DwcpError(
@@ -224,6 +227,14 @@ export function refusalEffects(error: DwcpError): readonly HandshakeEffect[] {
     { type: 'send', envelope: { from: 'link', to: 'link', linkRefused } },
     { type: 'refused', error },
   ];
+}
+
+/** The peer is sent the message but not the hint, so the message itself says what to do. */
+function olderReleaseError(peer: string): DwcpError {
+  const what = `${peer} runs a release of dwcp before 0.4.0, which 0.5.0 and later do not connect to: upgrade ${peer} to 0.4.0 first`;
+  return new DwcpError('ERR_DWCP_VERSION', what, {
+    hint: 'Its VMs keep running. See "From a release before 0.4.0" in docs/releases.md.',
+  });
 }
 
 function duplicateHelloError(peer: string): DwcpError {

@@ -42,7 +42,7 @@ export type NetworkPath =
   /** `mayPass`: an agent that has just started may not have read the setting yet. */
   | { readonly type: 'none'; readonly error: DwcpError; readonly mayPass: boolean };
 
-/** A peer of 0.3.0 offers nothing. */
+/** A missing or malformed offer counts as no migration network. */
 export function parseNetworkOffer(wire: unknown): NetworkOffer {
   return offerSchema.safeParse(wire).data ?? NO_NETWORK;
 }

@@ -41,10 +41,9 @@ export function missedWritesError(why: string): DwcpError {
 }
 
 export function outdatedDigestsError(): DwcpError {
-  const what =
-    'cannot compare pages: a release before 0.3.0 began this migration, or runs on one of its hosts';
+  const what = 'cannot compare pages: a release before 0.3.0 began this migration';
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Upgrade both hosts to 0.3.0 or later, and start the migration again.',
+    hint: 'Start the migration again.',
   });
 }
 

@@ -109,10 +109,6 @@ export type MigrationMessage =
   | {
       readonly type: 'prepareReply';
       readonly outcome: Outcome<IncomingEndpoint>;
-      /** The destination does not promise keyed digests in runs. Only a dry run may go on. */
-      readonly lacksDigestAbilities?: true;
-      /** A destination of 0.3.0 neither reads its RAM back nor answers `earlyDigests`. */
-      readonly lacksReadBack?: true;
     }
   | {
       readonly type: 'roundDone';
@@ -183,8 +179,6 @@ export type MigrationMessage =
       readonly firstPage: number;
       readonly digests: Digests;
       readonly last: boolean;
-      /** A difference is only reported, and does not pause the VM; see compat/migration.ts. */
-      readonly mayDifferFalsely?: true;
     }
   /** The counts are cumulative. The message that covers every page is the final result. */
   | {

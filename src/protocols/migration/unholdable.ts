@@ -3,7 +3,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { countTransfers } from './transfers.ts';
 import type { MigrationParameters } from './types.ts';
 
-/** Hosts of 0.3.0 recognize the refusal by this ending of its hint. */
+/** Other hosts, also older ones, recognize the refusal by this ending of its hint. */
 const NEEDS_DIRECT_PATH_HINT =
   'Only the direct path (shared RAM) can be held. Remove that cause, or migrate without --hold and --cutover-at; with --shared-ram, the next migration can be held.';
 

@@ -3,7 +3,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import { chooseHost, type HostPreference } from './choice.ts';
-import { type BootConsent, MissingStateError, withConsent } from './lost-state.ts';
+import { type BootConsent, withConsent } from './lost-state.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -28,8 +28,6 @@ export class HostSearch {
   readonly #refusalByHost = new Map<string, DwcpError>();
   /** The hosts that cannot tell. They are the last resort. */
   readonly #hostsUnsureOfAdmission = new Set<string>();
-  /** Those of them that are ruled out as soon as another host misses the VM's state. */
-  readonly #hostsWithUncheckedState = new Set<string>();
 
   constructor(vm: VmFacts, cluster: Cluster, preference: HostPreference, knowledge: HostKnowledge) {
     this.#vm = vm;
@@ -51,12 +49,7 @@ export class HostSearch {
       this.#knowledge,
     );
     if (best.ok) return succeeded({ host: best.value, wasAskedToAdmit: false });
-    const mayStateBeMissing = [...this.#refusalByHost.values()].some(
-      (error) => error instanceof MissingStateError,
-    );
-    const host = [...this.#hostsUnsureOfAdmission].find(
-      (each) => !(mayStateBeMissing && this.#hostsWithUncheckedState.has(each)),
-    );
+    const [host] = this.#hostsUnsureOfAdmission;
     if (host !== undefined) return succeeded({ host, wasAskedToAdmit: true });
     return failed(this.#refusal() ?? best.error);
   }
@@ -65,8 +58,7 @@ export class HostSearch {
   onAdmitAnswer(host: string, answer: VmInput): Outcome<CandidateHost> {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
     if (answer.type === 'admitted') {
-      if (answer.isStateUnchecked) this.#hostsWithUncheckedState.add(host);
-      else if (answer.hasNoWarnings) return succeeded({ host, wasAskedToAdmit: true });
+      if (answer.hasNoWarnings) return succeeded({ host, wasAskedToAdmit: true });
       this.#hostsUnsureOfAdmission.add(host);
     } else {
       this.#hostsUnsureOfAdmission.delete(host);

@@ -27,7 +27,7 @@ export function fenceCoverageWarnings(
   members: readonly Member[],
   log: Pick<OwnershipMachine, 'format'>,
 ): readonly string[] {
-  // A host of 0.3.0 does not say whom it can fence.
+  // The record of a host that last ran 0.3.0 does not say whom it can fence.
   if (log.format.number < FORMAT_6.number) return [];
   const known = new Set(members.flatMap(({ record }) => record?.fenceableHosts ?? []));
   const fencers = members.filter(

@@ -4,9 +4,6 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 
-/** Its code is the one that 0.3.0 gives, which many other refusals share. */
-export class MissingStateError extends DwcpError {}
-
 /** What an operator allows for one start, and for how long. */
 export interface BootConsent extends Guarded {
   readonly stateIsLost?: boolean | undefined;
@@ -26,5 +23,5 @@ export function missingStateError(vm: string, what: string, otherRemedy?: string
     otherRemedy ?? [],
     `To boot without it: ${start}`,
   ];
-  return new MissingStateError('ERR_DWCP_LOCAL_DISK', what, { hint: remedies.flat().join(' ') });
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: remedies.flat().join(' ') });
 }

@@ -123,8 +123,6 @@ export interface FindWritersRequest {
   readonly vm: string;
   readonly starter: string;
   readonly disks: readonly WrittenVolume[];
-  /** The request comes from 0.3.0, which ignores a list. */
-  readonly wantsRefusal?: boolean | undefined;
 }
 
 export interface BootRequest extends BootConsent {
@@ -158,7 +156,7 @@ export type VmRequest =
       readonly vm: string;
       readonly uuid: string;
       readonly adopter: string;
-      /** Absent if the operator has declared the adopter's copy current, and from 0.3.0. */
+      /** Absent if the operator has declared the adopter's copy current. */
       readonly copy?: AdoptedCopy | undefined;
     }
   /** Asks a domain's home to bring its definition in the log up to date. */
@@ -173,7 +171,7 @@ export type VmRequest =
    * Under PBFT, asks a voter to power off the VM's dead owner, and then to state in the replicated
    * log that the host named in this request may take over the VM.
    */
-  /** `heir` is the failover target, under the name that 0.3.0 reads. */
+  /** `heir` is the failover target. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & StopConditions);
 
@@ -295,12 +293,7 @@ export type VmInput =
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }
-  | {
-      readonly type: 'admitted';
-      readonly hasNoWarnings: boolean;
-      /** The host would boot the VM even if its UEFI variables or TPM state were missing. */
-      readonly isStateUnchecked?: boolean;
-    }
+  | { readonly type: 'admitted'; readonly hasNoWarnings: boolean }
   | { readonly type: 'refused'; readonly error: DwcpError }
   | { readonly type: 'failed'; readonly error: DwcpError };
 

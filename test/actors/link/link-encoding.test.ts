@@ -5,7 +5,7 @@ import { onWorld, SECOND_US, streamsOf, ups, type World } from './links-world.ts
 
 const WILL_SEND: LinkCommand = { type: 'willSend', bytes: 2 ** 30 };
 const RAW: CodecPolicy = { kind: 'raw' };
-const GIGABIT: CodecPolicy = { kind: 'adaptive', isPeerCurrent: true, wireBytesPerSec: 118e6 };
+const GIGABIT: CodecPolicy = { kind: 'adaptive', wireBytesPerSec: 118e6 };
 
 /** A link with default settings, whose probes find `probedBytesPerSec`. */
 function linkOf(world: World, probedBytesPerSec: number) {
@@ -64,7 +64,7 @@ onWorld(
   'a low bandwidth limit turns on page encoding at once, unless the link is forced to datacenter mode',
   (world) => {
     const { probes, after } = linkOf(world, 1180e6);
-    const limited = { kind: 'adaptive', isPeerCurrent: true, wireBytesPerSec: 30e6 };
+    const limited = { kind: 'adaptive', wireBytesPerSec: 30e6 };
     assert.deepEqual(after(limit(30e6)), limited);
     assert.deepEqual([after(WILL_SEND), probes], [limited, []]);
     assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), RAW);
@@ -83,7 +83,7 @@ onWorld(
   'encoding forced by a migration that does not converge stays on until that migration ends',
   (world) => {
     const { after } = linkOf(world, 1180e6);
-    const forced = { kind: 'adaptive', isPeerCurrent: true };
+    const forced = { kind: 'adaptive' };
     after({ type: 'press', migrationId: 'm1', what: 'compress', done: () => {} });
     assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), forced);
     assert.deepEqual(after({ type: 'release', migrationId: 'm2' }), forced);

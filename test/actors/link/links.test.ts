@@ -32,17 +32,14 @@ onWorld(
 );
 
 onWorld(
-  'a peer before 0.3.0 gets no link, and the way to upgrade is reported and logged once',
+  'a peer before 0.4.0 gets no link, and the way to upgrade is reported and logged once',
   (world) => {
     const { step } = LinkHandshake.prototype;
     function hearingOldRelease(this: LinkHandshake, input: HandshakeInput) {
       if (input.type !== 'hello' || input.hello.node !== 'a') return step.call(this, input);
-      const optionalFeatures = input.hello.optionalFeatures.filter(
-        (each) => each !== 'compressed-bytes',
-      );
       return step.call(this, {
         type: 'hello',
-        hello: Object.assign(input.hello, { versionMax: 1, optionalFeatures }),
+        hello: Object.assign(input.hello, { versionMax: 1 }),
       });
     }
     const mocked = mock.method(LinkHandshake.prototype, 'step', hearingOldRelease);
@@ -51,7 +48,7 @@ onWorld(
       world.until(() => a.dials >= 4);
       for (const { reports, logLines } of [a, b]) {
         const problems = reports.map((each) => each.type === 'linkDown' && each.error.message);
-        assert.match(String(problems), /upgrade a to 0\.3\.0 first$/);
+        assert.match(String(problems), /upgrade a to 0\.4\.0 first$/);
         assert.deepEqual(logLines, [`a link was refused: ${problems}`]);
       }
     } finally {

@@ -12,7 +12,6 @@ const FRESH: EncodingFacts = {
   networkBytesPerSec: null,
   limitBytesPerSec: 0,
   isEncodingForced: false,
-  isPeerCurrent: true,
 };
 
 /** `raw`, or the wire's rate in MB/s. */

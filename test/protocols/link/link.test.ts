@@ -75,7 +75,7 @@ test("two hosts of the same version complete the handshake and learn each other'
   const [effect] = b.step({ type: 'hello', hello: wire.linkHello ?? assert.fail() });
   assert.ok(effect?.type === 'established');
   assert.deepEqual(effect.agreement, {
-    version: 2,
+    version: 3,
     features: [],
     peerRestarted: false,
     encryption: null,
@@ -87,8 +87,8 @@ test("two hosts of the same version complete the handshake and learn each other'
 
 test('the highest common protocol version is used, and both sides refuse the link if there is none', () => {
   const newer = judge({ versionMin: 1, versionMax: 9 });
-  assert.ok(newer.type === 'established' && newer.agreement.version === 2);
-  assert.match(refusalOf(judge({ versionMin: 3, versionMax: 9 })), /ERR_DWCP_VERSION.*3 to 9/);
+  assert.ok(newer.type === 'established' && newer.agreement.version === 3);
+  assert.match(refusalOf(judge({ versionMin: 4, versionMax: 9 })), /ERR_DWCP_VERSION.*4 to 9/);
   const told = new LinkHandshake(base).step({
     type: 'refused',
     refusal: { code: 'ERR_DWCP_VERSION', message: 'too old' },
@@ -96,19 +96,20 @@ test('the highest common protocol version is used, and both sides refuse the lin
   assert.match(refusalOf(told[0] as HandshakeEffect), /ERR_DWCP_VERSION: refused by b: too old/);
 });
 
-test('an agent and a relay of 0.3.0 agree on protocol version 1', () => {
-  const ofRelay = ['modes', 'sealed-bulk', 'sealed-bulk-256', 'tcp-direct', 'compressed-bytes'];
-  for (const optionalFeatures of [ofRelay, [...ofRelay, 'embedder', 'memory-blocks']]) {
-    const effect = judge({ versionMax: 1, optionalFeatures });
-    assert.equal(effect.type === 'established' && effect.agreement.version, 1);
-  }
+test('a peer of 0.4.0 agrees on protocol version 2', () => {
+  const effect = judge({ versionMin: 1, versionMax: 2 });
+  assert.equal(effect.type === 'established' && effect.agreement.version, 2);
 });
 
-test('a peer before 0.3.0 is refused, and both hosts learn which one to upgrade, and to what', () => {
-  const optionalFeatures = ['modes', 'sealed-bulk', 'sealed-bulk-256', 'tcp-direct', 'embedder'];
-  const old = asReceived(dwcp.LinkHello, { ...hello, versionMax: 1, optionalFeatures });
+test('a peer before 0.4.0 finds its version in the hello, so that it goes on to read the refusal', () => {
+  const [sent] = new LinkHandshake(base).step({ type: 'start' });
+  assert.equal(sent?.type === 'send' && sent.envelope.linkHello?.versionMin, 1);
+});
+
+test('a peer before 0.4.0 is refused, and both hosts learn which one to upgrade, and to what', () => {
+  const old = asReceived(dwcp.LinkHello, { ...hello, versionMax: 1 });
   const [sent, refused] = new LinkHandshake(base).step({ type: 'hello', hello: old });
-  const wayOut = /b runs a release of dwcp before 0\.3\.0.*upgrade b to 0\.3\.0 first/;
+  const wayOut = /b runs a release of dwcp before 0\.4\.0.*upgrade b to 0\.4\.0 first/;
   assert.ok(sent?.type === 'send' && refused?.type === 'refused');
   assert.equal(refused.error.code, 'ERR_DWCP_VERSION');
   assert.match(refused.error.message, wayOut);
@@ -246,7 +247,7 @@ test("one side's send key is the other's receive key", () => {
   assert.deepEqual(secretsOfA({ encryption: ofB, nodeId: 'b', peer: 'a' }), [receive, send]);
 });
 
-test('the secrets of a link are those that release 0.3.0 derives', () => {
+test('the secrets of a link are those that release 0.4.0 derives', () => {
   assert.deepEqual(secretsOfA(), [
     '961fca04688984a381d3b781c531d6fdc1c73d91cf7a76d36d9685e2749aaa18',
     '93f716a6da5536ca1a628eef6793a9aebd57dc231dfe4994c1f84603e03386d3',

@@ -16,9 +16,3 @@ test('another host learns that a VM is starting or frozen, whatever the reason s
   assert.deepEqual(flagsAfterSending({ held: 'busy', isFrozen: true }), ['isFrozen']);
   assert.deepEqual(flagsAfterSending({ held: 'the VM is in migration m' }), []);
 });
-
-test('a host of 0.3.0 says so only in the reason', () => {
-  assert.deepEqual(flagsAfterSending({ held: 'the VM is starting' }), ['isStarting']);
-  const held = 'the VM is in migration m, and frozen for switchover';
-  assert.deepEqual(flagsAfterSending({ held }), ['isFrozen']);
-});

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
-import { missingStateError } from '../../../src/protocols/vms/lost-state.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -10,17 +9,12 @@ import { ADMITTED, BEGIN, DONE, Scene, steps, surveyed } from './scene.ts';
 
 const UNFIT: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_INCOMPATIBLE', 'no br7') };
 const UNCERTAIN: VmInput = { type: 'admitted', hasNoWarnings: false };
-const UNCHECKED: VmInput = { type: 'admitted', hasNoWarnings: true, isStateUnchecked: true };
-const LACKS_STATE: VmInput = { type: 'refused', error: missingStateError('new', 'no NVRAM') };
 const SURVEY = surveyed({ a: [], c: [] });
 
 for (const [name, answers, host] of [
   ['skip a host that refuses the VM', [UNFIT, ADMITTED], 'c'],
   ['prefer a host that is certain it can run the VM', [UNCERTAIN, ADMITTED], 'c'],
   ['fall back to a host whose hook may make the VM runnable', [UNCERTAIN, UNFIT], 'a'],
-  ["prefer a host that has checked the VM's state", [UNCHECKED, ADMITTED], 'c'],
-  ['fall back to a host of 0.3.0 while nobody misses the state', [UNCHECKED, UNFIT], 'a'],
-  ['fall back to a host that has the state which another misses', [UNCERTAIN, LACKS_STATE], 'a'],
 ] as const) {
   it(`when choosing a host, both a VM start and a failover ${name}`, () => {
     const { known } = new Scene();
@@ -34,18 +28,6 @@ for (const [name, answers, host] of [
     );
   });
 }
-
-it('a VM whose state one host misses does not boot on a host that cannot check it', () => {
-  for (const answers of [
-    [UNCHECKED, LACKS_STATE],
-    [LACKS_STATE, UNCHECKED],
-  ]) {
-    const { known } = new Scene();
-    const start = steps(new Start('new', undefined, known), BEGIN, DONE, SURVEY, ...answers);
-    const failover = steps(new Failover('v', known), BEGIN, SURVEY, ...answers);
-    for (const each of [start, failover]) assert.equal(each.at(-1), 'ERR_DWCP_LOCAL_DISK');
-  }
-});
 
 it("a VM start that every host refuses reports each host's reason", () => {
   const start = new Start('new', undefined, new Scene().known);

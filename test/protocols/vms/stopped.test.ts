@@ -66,13 +66,13 @@ test('a host settles a stopped VM only under the epoch in which it holds it, or 
   assert.equal(settlementOf(held, null).type, 'forget');
 });
 
-test('a cluster with hosts of 0.3.0 neither migrates nor registers a stopped VM, and names them', () => {
+test('a cluster before format 6 neither migrates nor registers a stopped VM, and names them', () => {
   const machine = new OwnershipMachine({ initialVoters: ['a', 'b'] });
   const find = new FindStoppedVm('db', { self: 'a', log: () => machine } as HostKnowledge);
   find.step({ type: 'begin' });
   const [effect] = find.step({ type: 'done' });
   assert.ok(effect?.type === 'finish' && !effect.outcome.ok);
-  assert.match(effect.outcome.error.message, /hosts of dwcp 0\.3\.0 \(a, b\)/);
+  assert.match(effect.outcome.error.message, /hosts that last ran dwcp 0\.3\.0 \(a, b\)/);
   const answer = machine.apply({ type: 'register', vm: 'db', host: 'a', staysStopped: true });
   assert.deepEqual([answer.ok, machine.get('db')], [false, null]);
 });

@@ -1,7 +1,6 @@
 /** Stream messages to and from their wire form. A peer's invalid message decodes to null. */
 
 import { dwcp } from '#wire';
-import { STREAM_FAILURE_FOR_0_3_0 } from '../../../protocols/compat/announcements.ts';
 import { failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
 import { tryDecode } from '../../../util/protobuf.ts';
@@ -16,7 +15,7 @@ export function encodeStreamMessage(message: StreamMessage): Uint8Array {
 }
 
 function wirePayloadOf(message: StreamMessage): object {
-  if ('failure' in message) return { ...message.failure, ...STREAM_FAILURE_FOR_0_3_0 };
+  if ('failure' in message) return message.failure;
   if (message.type !== 'opening' || message.header === undefined) return message;
   return { header: { name: message.name, json: message.header } };
 }

@@ -92,7 +92,6 @@ export class WriterFinder {
     const writers = yield* this.#findHere(vm, volumes);
     const here = writers.map((writer) => ({ ...writer, host: knowledge.self }));
     const refusal = conflictRefusal({ vm, purpose: 'start', volumes }, here, starter);
-    if (refusal !== null && request.wantsRefusal) throw refusal;
     // A libvirtd that hangs must not hide the writers.
     if (refusal === null)
       yield* call<void>((done) => run(new RefuseSavedMemory(vm, knowledge), done));
@@ -138,7 +137,7 @@ export class WriterFinder {
     return hosts.flatMap(({ host }) => (host === knowledge.self ? [] : host));
   }
 
-  /** A host of 0.3.0 names a writer in a refusal. */
+  /** A host refuses if it has the VM's saved memory. */
   #askPeer(
     search: WriterSearch,
     answers: HostAnswer[],

@@ -85,12 +85,7 @@ export function onLocalDigestsRead(
         firstDifferentPages.push(firstPage + index + at);
     },
   );
-  if (
-    wasEqual &&
-    state.differentPages > 0 &&
-    state.phase === 'committed' &&
-    !block.mayDifferFalsely
-  )
+  if (wasEqual && state.differentPages > 0 && state.phase === 'committed')
     state.emit({ type: 'pauseForDifference' });
   state.comparedPages += pagesRead;
   // The image has more data than the source's, and so was read only in part.

@@ -138,5 +138,4 @@ export interface DigestBlock {
   readonly firstPage: number;
   readonly digests: Digests;
   readonly last: boolean;
-  readonly mayDifferFalsely?: true;
 }

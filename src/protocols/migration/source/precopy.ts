@@ -80,21 +80,20 @@ function askDestinationToPrepare(state: SourceState): void {
 
 export function onPrepareReply(
   state: SourceState,
-  { outcome, lacksDigestAbilities, lacksReadBack }: MigrationMessage & { type: 'prepareReply' },
+  { outcome }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!awaitsPrepareReply || state.isOutgoingOpen || state.pendingOperation !== null) return;
   state.cancelTimer('prepare');
   if (!outcome.ok) return beginAbort(state, outcome.error, state.isReattaching);
   const { digestKey } = state.options.parameters;
-  if (digestKey === undefined || lacksDigestAbilities)
+  if (digestKey === undefined)
     return beginAbort(state, outdatedDigestsError(), state.isReattaching);
   if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
   state.peerHasPagesOfEarlierAttempt =
     keepsPagesOnAgentRestart(state.options.parameters) || outcome.value.holdsPages === true;
   state.isPeerProcessStarting = outcome.value.isStarting === true;
   state.peerStartSlowSinceUs = null;
-  state.lacksPeerReadBack = lacksReadBack ?? false;
   recordOutgoingMigration(state);
   state.pendingOperation = 'openOutgoing';
   const { startOverReason } = state;
@@ -112,8 +111,8 @@ export function onOutgoingOpened(
   const prefersStrictVerify = stream?.comparesBefore === true;
   if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
   state.uncomparedMemoryText = stream?.uncompared ?? null;
-  state.unreadRamReason = whyRamIsNotReadBack(state, prefersStrictVerify);
-  state.canCompareEarly = pages !== undefined && !state.lacksPeerReadBack;
+  state.unreadRamReason = prefersStrictVerify ? "QEMU's migration stream was not parsed" : null;
+  state.canCompareEarly = pages !== undefined;
   state.roundOfEarlyComparison = null;
   state.mayMissWrites = postcopy?.mayMissWrites === true;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
@@ -139,11 +138,6 @@ export function onOutgoingOpened(
   state.isReattaching = false;
   state.enterPhase('precopy', 'sending all memory');
   startNextRound(state);
-}
-
-function whyRamIsNotReadBack(state: SourceState, doesQemuLoadPages: boolean): string | null {
-  if (state.lacksPeerReadBack) return `${state.options.to} runs dwcp 0.3.0`;
-  return doesQemuLoadPages ? "QEMU's migration stream was not parsed" : null;
 }
 
 export function onRoundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {

@@ -212,8 +212,6 @@ export class SourceState {
   postcopyError: DwcpError | null = null;
 
   // Verification
-  /** The destination is of 0.3.0. */
-  lacksPeerReadBack = false;
   /** Why the destination does not read its RAM back; null if it does. */
   unreadRamReason: string | null = null;
   canCompareEarly = false;

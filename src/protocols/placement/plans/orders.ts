@@ -38,7 +38,7 @@ export function convergenceOptionsOf({
 export interface PlanMigrationOrder extends Omit<MigrationOrder, 'from'>, ConvergenceOptions {
   readonly planId: string;
   readonly operator: string;
-  /** The plan's goal, for the cluster's history. Empty from 0.3.0. */
+  /** The plan's goal, for the cluster's history. */
   readonly reason?: string | undefined;
   /** The downtime limit for this migration; 0 selects the source's default. */
   readonly maxDowntimeMs: number;

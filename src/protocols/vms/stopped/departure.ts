@@ -118,7 +118,7 @@ function oldHostsError(vm: string, { log }: HostKnowledge): DwcpError {
     .hosts.list()
     .map(({ host }) => host)
     .filter((host) => !FORMAT_6.isSupportedBy(log().lastBootOf(host)?.nonce ?? ''));
-  const what = `"${vm}" is stopped, and a stopped VM cannot migrate while the cluster has hosts of dwcp 0.3.0 (${hosts.join(', ') || 'the upgrade is under way'})`;
+  const what = `"${vm}" is stopped, and a stopped VM cannot migrate while the cluster has hosts that last ran dwcp 0.3.0 (${hosts.join(', ') || 'the upgrade is under way'})`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade every host, or start the VM and migrate it while it runs.',
   });
