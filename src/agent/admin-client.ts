@@ -221,9 +221,11 @@ export class AdminClient {
     return (await (force ? this.#callSlow(method, request) : this.call(method, request))).host;
   }
 
-  /** Another host may first have to compare the VM's backing files. */
-  async setProtection(vm: string, isWanted: boolean): Promise<void> {
-    await this.#callSlow(isWanted ? 'protectVm' : 'unprotectVm', { vm });
+  /** Another host may first have to compare the VM's backing files. Resolves with warnings. */
+  async setProtection(vm: string, isWanted: boolean): Promise<readonly string[]> {
+    if (isWanted) return (await this.#callSlow('protectVm', { vm })).warnings;
+    await this.#callSlow('unprotectVm', { vm });
+    return [];
   }
 
   async setRules(vm: string, rules: VmRules | null): Promise<void> {

@@ -18,6 +18,8 @@ type Result =
       readonly vm: string;
       /** `pending` means that protection is asked for, but `survival.obstacle` is in the way. */
       readonly result: 'protected' | 'pending' | 'unprotected';
+      /** Absent if there are none. */
+      readonly warnings?: readonly string[];
     } & Partial<Pick<ClusterVm, 'host' | 'survival'>>);
 
 /** A host may have to start its guard first. */
@@ -34,7 +36,11 @@ export function addProtectCommands(parent: Command): void {
             hint: 'See their names with: dwcp vm list --all',
           });
         const results = await withAgent(options, (client) => apply(client, names, isWanted));
-        const lines = [...results.map(describeResult), ...describeSoftdogs(results)];
+        const lines = [
+          ...results.map(describeResult),
+          ...results.flatMap(describeWarnings),
+          ...describeSoftdogs(results),
+        ];
         printResult(options, results, lines.join('\n') || `there is no VM to ${verb}`);
         if (results.some(({ result }) => result === 'failed' || result === 'pending'))
           process.exitCode = 1;
@@ -58,12 +64,15 @@ async function apply(
 ): Promise<readonly Result[]> {
   const vms = names.length > 0 ? names : await allVms(client, isWanted);
   const errorByVm = new Map<string, Problem>();
+  const warningsByVm = new Map<string, readonly string[]>();
   for (const vm of vms) {
-    await client.setProtection(vm, isWanted).catch((error: unknown) => {
+    try {
+      warningsByVm.set(vm, await client.setProtection(vm, isWanted));
+    } catch (error) {
       // Every other VM would wait for the same failure.
       if (!(error instanceof DwcpError) || error.code === 'ERR_DWCP_NO_QUORUM') throw error;
       errorByVm.set(vm, { code: error.code, message: error.message, hint: error.hint });
-    });
+    }
   }
   const changed = new Set(vms.filter((vm) => !errorByVm.has(vm)));
   const listed = await awaitLeases(client, changed, isWanted);
@@ -72,7 +81,14 @@ async function apply(
     if (error !== undefined) return { vm, result: 'failed', error };
     const { host = null, survival } = listed.get(vm) ?? {};
     const state = survival?.obstacle === null ? 'protected' : 'pending';
-    return { vm, result: isWanted ? state : 'unprotected', host, ...(survival && { survival }) };
+    const warnings = warningsByVm.get(vm) ?? [];
+    return {
+      vm,
+      result: isWanted ? state : 'unprotected',
+      host,
+      ...(survival && { survival }),
+      ...(warnings.length > 0 && { warnings }),
+    };
   });
 }
 
@@ -110,6 +126,11 @@ function describeResult(result: Result): string {
   if (result.result === 'pending') return `${vm} is not protected yet: ${obstacle}`;
   if (result.host === null) return `${vm} is protected whenever it runs`;
   return `${vm} is protected on ${result.host}${risk ? `, but ${risk}` : ''}`;
+}
+
+function describeWarnings(result: Result): readonly string[] {
+  const warnings = result.result === 'failed' ? [] : (result.warnings ?? []);
+  return warnings.map((warning) => `warning: ${warning}`);
 }
 
 function describeSoftdogs(results: readonly Result[]): readonly string[] {

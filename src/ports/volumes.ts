@@ -84,6 +84,11 @@ export interface VolumeInspector {
     offsets: readonly number[],
     done: Completion<BlockSamples | null>,
   ): void;
+  /**
+   * Why another host could open an outdated replica of this file or device, as in "is replicated by
+   * drbd0, and its quorum is off". Null if dwcp knows of no such replication.
+   */
+  findReplicationFlaw?(file: string, done: Completion<string | null>): void;
   /** The disks and backing files of all domains of this host's libvirt, managed or not. */
   domainFiles?(): readonly DomainFile[];
 }
@@ -103,6 +108,10 @@ export const identifiedVolumeSchema = z.object({
   file: z.string().max(4096),
   identity: volumeIdentitySchema,
 });
+
+/** A shared volume of which another host could open an outdated replica. */
+export type UnsafeReplica = Parsed<typeof unsafeReplicaSchema>;
+export const unsafeReplicaSchema = z.object({ file: z.string().max(4096), flaw: text });
 
 /** A volume of a migrating VM, as its source sees it. */
 export type SourceVolume = Parsed<typeof sourceVolumeSchema>;

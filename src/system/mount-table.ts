@@ -53,6 +53,13 @@ export function mountPointOf(host: HostFiles, path: string): string {
   return nearestMountPoint(cachedMountPoints.points, path);
 }
 
+/** What is mounted at or above a path without links, such as `/dev/sda1` or `server:/export`. */
+export function mountSourceOf(host: HostFiles, realPath: string): string | undefined {
+  const rows = parseMountTable(host.readText('/proc/self/mounts'));
+  const sourceByPoint = new Map(rows.map(([source = '', point = '']) => [point, source]));
+  return sourceByPoint.get(nearestMountPoint(sourceByPoint, realPath));
+}
+
 function nearestMountPoint(points: { has(point: string): boolean }, path: string): string {
   let point = posix.resolve('/', path);
   while (point !== '/' && !points.has(point)) point = posix.dirname(point);

@@ -5,11 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { ShelfDependencies } from '../../src/actors/consensus/shelf.ts';
+import { hostBoundStateOf } from '../../src/actors/vms/host-bound-state.ts';
 import { VolumeRegistry } from '../../src/actors/volumes/registry.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeInspector } from '../../src/ports/volumes.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+import { unsafeFailoverError } from '../../src/protocols/vms/protection/replicas.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
@@ -21,6 +23,7 @@ function runVm(t: TestContext, isShared: boolean) {
   fs.writeFileSync(file, 'data');
   const real = realVolumeHost();
   const counts = { minutes: 0, readings: 0, finds: 0, records: 0 };
+  const replication: { flaw: string | null } = { flaw: null };
   const nowUs = (): number => {
     counts.readings += 1;
     return counts.minutes * 60e6;
@@ -28,6 +31,7 @@ function runVm(t: TestContext, isShared: boolean) {
   const host: VolumeInspector = {
     ...real,
     clock: { ...real.clock, nowUs },
+    findReplicationFlaw: (_, done) => queueMicrotask(() => done(succeeded(replication.flaw))),
     find: (path, done) => {
       counts.finds += 1;
       real.find(path, done);
@@ -68,8 +72,26 @@ function runVm(t: TestContext, isShared: boolean) {
     await until(() => counts.readings > readings, 'the next look is scheduled');
     return { finds: counts.finds, records: counts.records };
   };
-  return { look: inspect, probe: join(root, '.disk.dwcp') };
+  return { look: inspect, probe: join(root, '.disk.dwcp'), file, registry, replication };
 }
+
+test('a replica that becomes unsafe under a running VM ends its protection and its failover, until it is safe again', async (t) => {
+  const { look, file, registry, replication } = runVm(t, true);
+  const spec = { kind: 'qemu', args: [], sharedDisks: [file], localDisks: [] } as const;
+  const machine = new OwnershipMachine();
+  const refusalsAfter = async (flaw: string | null): Promise<readonly unknown[]> => {
+    replication.flaw = flaw;
+    await look();
+    const facts = { self: 'a', machine, volumes: registry, lastImageEpoch: () => 0 };
+    return [
+      hostBoundStateOf('vm', { spec, images: null }, facts)?.unsafeReplica?.flaw,
+      unsafeFailoverError('vm', registry.trustedRecordOf('vm'))?.code,
+    ];
+  };
+  assert.deepEqual(await refusalsAfter(null), [undefined, undefined]);
+  assert.deepEqual(await refusalsAfter('lags'), ['lags', 'ERR_DWCP_LOCAL_DISK']);
+  assert.deepEqual(await refusalsAfter(null), [undefined, undefined]);
+});
 
 for (const isShared of [true, false]) {
   test(`the identity of an unchanged ${isShared ? 'shared' : 'local'} disk image is not read again at the next poll`, async (t) => {

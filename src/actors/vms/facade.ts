@@ -48,6 +48,12 @@ export function vmsFacade(
       (done) => runStepsWithoutClock(guarded(verb, vm, options, procedure), done),
       options,
     );
+  function* protect(vm: string): Steps<void> {
+    const { volumes } = vms;
+    const spec = knowledge.specOf(vm);
+    if (spec && volumes) yield* call<void>((done) => volumes.refuseUnsafeReplicas(vm, spec, done));
+    yield* call<void>((done) => vms.run(new SetProtection(vm, true, knowledge), done));
+  }
   return {
     list: async (options) => {
       if (options?.current)
@@ -82,7 +88,8 @@ export function vmsFacade(
         (guard) => new Stop(vm, { ...copy, ...guard }, knowledge),
       );
     },
-    protect: (vm) => run(() => new SetProtection(validateGuestName(vm), true, knowledge)),
+    protect: (vm) =>
+      calls.begin((done) => runStepsWithoutClock(protect(validateGuestName(vm)), done)),
     unprotect: (vm) => run(() => new SetProtection(validateGuestName(vm), false, knowledge)),
     survival: (names) => vms.survivalOf(names, members()),
   };

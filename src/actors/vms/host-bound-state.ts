@@ -1,4 +1,4 @@
-/** Reads from a VM's definition what ties it to one host. It opens no file. */
+/** Reads from a VM's definition and logged volumes what ties it to one host. It opens no file. */
 
 import { dirname } from 'node:path';
 import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
@@ -8,6 +8,7 @@ import type { DomainSpec } from '../../ports/domains.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { VmSpec } from '../../ports/vms.ts';
 import type { HostBoundState } from '../../protocols/vms/protection/obstacles.ts';
+import { unsafeReplicaOf } from '../../protocols/vms/protection/replicas.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import { attempt } from '../../util/steps.ts';
 import { type Definition, writableImagesOf } from '../definitions/definition.ts';
@@ -29,6 +30,18 @@ export function hostBoundStateOf(
   facts: DiskLocationFacts,
 ): HostBoundState | null {
   if (definition === null) return null;
+  const state = stateOfDefinition(vm, definition, facts);
+  const { spec } = definition;
+  if (state === null || spec.kind === 'memory') return state;
+  const unsafeReplica = unsafeReplicaOf(facts.volumes?.trustedRecordOf(vm), spec.sharedDisks);
+  return unsafeReplica === undefined ? state : { ...state, unsafeReplica };
+}
+
+function stateOfDefinition(
+  vm: string,
+  definition: Definition,
+  facts: DiskLocationFacts,
+): HostBoundState | null {
   const { spec } = definition;
   if (spec.kind === 'memory') return { isDomain: false };
   if (spec.kind === 'libvirt')

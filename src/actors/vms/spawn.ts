@@ -249,6 +249,10 @@ export class VmSubsystem {
     else tellOrFail(this.#lease.actor, { type: 'release', done }, done);
   }
 
+  get volumes(): VmsDependencies['volumes'] {
+    return this.#dependencies.volumes;
+  }
+
   get clock(): Clock {
     return this.#dependencies.clock;
   }

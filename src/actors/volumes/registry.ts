@@ -22,6 +22,7 @@ import {
   type IdentifiedVolume,
   type LoggedVolumes,
   type UsedVolume,
+  unsafeReplicaSchema,
   VOLUMES_MAX,
   type VolumeInspector,
 } from '../../ports/volumes.ts';
@@ -52,6 +53,7 @@ import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/defini
 import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
 import { sampleLastWrites } from './last-writes.ts';
+import { findUnsafeReplicas } from './replicas.ts';
 
 const backingFileSummarySchema = z.object({
   top: z.string().optional(),
@@ -67,6 +69,7 @@ export const VOLUME_DOCUMENT_KIND: DocumentKind<VolumeRecord> = {
     backing: z.array(namedVolumeSchema.and(backingFileSummarySchema)).max(VOLUMES_MAX),
     provenShared: z.array(z.string()).max(VOLUMES_MAX),
     lastWrites: z.array(blockSamplesSchema).max(VOLUMES_MAX).optional(),
+    unsafeReplicas: z.array(unsafeReplicaSchema).max(VOLUMES_MAX).optional(),
   }),
 };
 
@@ -357,6 +360,11 @@ export class VolumeRegistry {
     }
     const backing: BackingVolume[] = [];
     for (const image of images) backing.push(...(yield* this.#backingVolumesOf(image, recording)));
+    const sharedFiles = images.filter(({ isShared }) => isShared).map(({ file }) => file);
+    const unsafeReplicas = yield* findUnsafeReplicas(this.#volumeHost, [
+      ...sharedFiles,
+      ...provenShared,
+    ]);
     const logged = this.#records.get(vm);
     const record = VOLUME_DOCUMENT_KIND.schema.parse({
       host: this.#dependencies.self,
@@ -365,6 +373,7 @@ export class VolumeRegistry {
       backing,
       provenShared: volumes.map(({ file }) => file).filter((file) => provenShared.has(file)),
       ...(logged?.revision === revision && { lastWrites: logged.lastWrites }),
+      ...(unsafeReplicas.length > 0 && { unsafeReplicas }),
     });
     if (this.#revisionIfLastOwner(vm) !== revision) return;
     if (JSON.stringify(record) === JSON.stringify(logged)) return;

@@ -31,6 +31,7 @@ import {
   sharedVolumesOf,
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
+import { refuseUnsafeReplicas, warnOfUnidentifiedDevices } from './replicas.ts';
 import {
   VOLUME_CALLS,
   type VolumeAnswerTo,
@@ -88,6 +89,20 @@ export class HostVolumes {
 
   checkVolumesBeforeBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
     runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec), done);
+  }
+
+  refuseUnsafeReplicas(vm: string, spec: StoredSpec, done: Completion<void>): void {
+    runSteps(this.#volumeHost.clock, refuseUnsafeReplicas(this.#volumeHost, vm, spec), done);
+  }
+
+  warnOfUnidentifiedDevices(
+    vm: string,
+    spec: StoredSpec,
+    done: Completion<readonly string[]>,
+  ): void {
+    const record = this.registry.trustedRecordOf(vm);
+    const steps = warnOfUnidentifiedDevices(this.#volumeHost, vm, spec, record);
+    runSteps(this.#volumeHost.clock, steps, done);
   }
 
   describe(

@@ -23,6 +23,7 @@ import { withSharedDirectories } from '../guest-options.ts';
 import { healthOf } from '../health.ts';
 import { type ClusterVm, clusterVms, collectHostReports } from '../inventory.ts';
 import { type RequestLog, requestLog } from '../log/requests.ts';
+import { protectionWarnings } from '../protection-warnings.ts';
 import { answerRollout } from '../rollout/wire.ts';
 import { survivalOfOwnedVms } from '../survival.ts';
 import { vmDetails } from '../vm-details.ts';
@@ -228,7 +229,10 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     startVm: ({ vm, host, stateIsLost }) =>
       node.vms.start(vm, { stateIsLost, ...(host && { host }) }),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
-    protectVm: ({ vm }) => node.vms.protect(vm),
+    protectVm: async ({ vm }) => {
+      await node.vms.protect(vm);
+      return { warnings: await protectionWarnings(node, vm) };
+    },
     unprotectVm: ({ vm }) => node.vms.unprotect(vm),
     resumeVm: ({ vm }) => {
       const { vms, calls } = actorsOf(node);

@@ -1,7 +1,12 @@
 /** Decides whether the paths of a VM lead to the volumes that it last wrote to. */
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
-import type { BlockSamples, FoundVolume, IdentifiedVolume } from '../../ports/volumes.ts';
+import type {
+  BlockSamples,
+  FoundVolume,
+  IdentifiedVolume,
+  UnsafeReplica,
+} from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
@@ -26,6 +31,8 @@ export interface VolumeRecord {
   readonly provenShared: readonly string[];
   /** Of the shared volumes, once `host` has seen the VM stop. */
   readonly lastWrites?: readonly BlockSamples[] | undefined;
+  /** Absent if there are none. */
+  readonly unsafeReplicas?: readonly UnsafeReplica[] | undefined;
 }
 
 export interface BootFacts {

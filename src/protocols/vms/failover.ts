@@ -19,6 +19,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
+import { unsafeFailoverError } from './protection/replicas.ts';
 import { isStopUnfinished } from './restart/wanted.ts';
 
 type Phase = 'surveying' | 'admitting' | 'droppingCopies' | 'attesting' | 'takingOver';
@@ -73,6 +74,8 @@ export class Failover extends Procedure<Phase, void> {
       case 'new': {
         const needs = this.knowledge.needsOf(this.vm);
         if (!needs.ok) return this.fail(needs.error);
+        const unsafe = unsafeFailoverError(this.vm, this.knowledge.volumeRecordOf(this.vm));
+        if (unsafe !== null) return this.fail(unsafe);
         if (needs.value.diskHost === null) return this.enter('surveying', { type: 'survey' });
         return this.fail(
           new DwcpError(

@@ -4,6 +4,7 @@ import { basename } from 'node:path';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { allPids, linkTargetOf, openFdPathsOf, readTextOrEmpty } from '../../process/find.ts';
 import { storage } from '../../storage/storage.ts';
+import { majorMinorOf } from '../../vmm/volumes/devices.ts';
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
 export async function interfaceNamesByFd(pid: number): Promise<ReadonlyMap<string, string>> {
@@ -40,8 +41,7 @@ export async function charDeviceNumberAt(path: string): Promise<string | null> {
   try {
     const stat = await storage.identify(path);
     if (!stat.isCharacterDevice()) return null;
-    const { rdev } = stat;
-    return `${(rdev >> 8n) & 0xfffn}:${(rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)}`;
+    return majorMinorOf(stat.rdev);
   } catch {
     return null;
   }

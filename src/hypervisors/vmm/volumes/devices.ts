@@ -15,7 +15,7 @@ const TGT_DEFAULT_WWID = /^naa\.(?:60{16}e|30{6})/;
 
 /** See `VolumeIdentity.issued`. Empty unless every disk under the device has a unique name. */
 export async function uniqueDeviceNames(link: string, sysfs = '/sys'): Promise<readonly string[]> {
-  const sysfsDirectory = await realpath(link).catch(() => link);
+  const sysfsDirectory = await realSysfsDirectory(link);
   const start = await readSysfsAttribute(sysfsDirectory, 'start');
   if (start !== '') {
     const number = await readSysfsAttribute(sysfsDirectory, 'partition');
@@ -92,6 +92,15 @@ async function rbdImageNames(rbdSysfsDirectory: string): Promise<readonly string
   return ids.includes('') ? [] : [`rbd:${ids.join(':')}`];
 }
 
-async function readSysfsAttribute(sysfsDirectory: string, name: string): Promise<string> {
+/** A device's number as the kernel writes it, such as `8:16`. */
+export function majorMinorOf(device: bigint): string {
+  return `${(device >> 8n) & 0xfffn}:${(device & 0xffn) | ((device >> 12n) & 0xfff00n)}`;
+}
+
+export function realSysfsDirectory(link: string): Promise<string> {
+  return realpath(link).catch(() => link);
+}
+
+export async function readSysfsAttribute(sysfsDirectory: string, name: string): Promise<string> {
   return (await readFile(join(sysfsDirectory, name), 'utf8').catch(() => '')).trim();
 }

@@ -18,9 +18,11 @@ import { type CephAccess, findCephImage } from './ceph.ts';
 import {
   deviceLabelOf,
   loopBackingFile,
+  majorMinorOf,
   uniqueDeviceNames,
   writeCounterStampOf,
 } from './devices.ts';
+import { findReplicationFlaw } from './drbd.ts';
 import { hasProbeToken, readProbeTokens, stableInodeOf, writeProbeToken } from './probes.ts';
 import { sampleBlocks, sampleVolume } from './samples.ts';
 
@@ -53,6 +55,11 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeInspector {
     sample: (file, depth, done) => runOnVolume(file, ({ path }) => sampleVolume(path, depth), done),
     sampleBlocks: (file, offsets, done) =>
       runOnVolume(file, () => sampleBlocks(file, offsets), done),
+    findReplicationFlaw: (file, done) =>
+      completeFromPromise(
+        async () => (file.startsWith('/') ? findReplicationFlaw(file) : null),
+        done,
+      ),
   };
 }
 
@@ -93,8 +100,7 @@ async function volumeAt(path: string): Promise<ResolvedVolume | null> {
   const stats = await storage.identify(path);
   if (stats.isFile()) return { path, localId: `${stats.dev} ${stats.ino}`, sysfsDirectory: null };
   if (!stats.isBlockDevice()) return null;
-  const { rdev } = stats;
-  const majorMinor = `${(rdev >> 8n) & 0xfffn}:${(rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)}`;
+  const majorMinor = majorMinorOf(stats.rdev);
   return { path, localId: majorMinor, sysfsDirectory: `/sys/dev/block/${majorMinor}` };
 }
 

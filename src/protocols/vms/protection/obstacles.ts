@@ -1,8 +1,10 @@
 /** What keeps a VM from being protected by its host's lease, and what to do about it. */
 
+import type { UnsafeReplica } from '../../../ports/volumes.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import type { OwnershipMachine } from '../../ownership/machine.ts';
+import { replicaObstacle } from './replicas.ts';
 
 export const PROTECTION_VOTERS_MIN = 3;
 
@@ -21,6 +23,7 @@ export interface HostBoundState {
   readonly isDomain: boolean;
   readonly hasSavedMemory?: boolean;
   readonly disk?: string | undefined;
+  readonly unsafeReplica?: UnsafeReplica | undefined;
   readonly disc?: string | undefined;
   readonly tpmState?: string | undefined;
   readonly nvram?: string | undefined;
@@ -77,6 +80,7 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
       reason: `its disk ${disk} is local`,
       remedy: `Move it to shared storage. If every host sees it already, ${declare}`,
     };
+  if (state.unsafeReplica !== undefined) return replicaObstacle(state.unsafeReplica);
   if (tpmState !== undefined)
     return {
       reason: `its TPM state ${tpmState} is local`,

@@ -55,7 +55,7 @@ function meansOfFailover(
 ): VmSurvival['by'] {
   if (log().hostLeases.covers(vm)) return 'lease';
   const state = hosts.canFence(owner.host) ? hostBoundStateOf(vm) : null;
-  if (state === null || state.hasSavedMemory) return null;
+  if (state === null || state.hasSavedMemory || state.unsafeReplica) return null;
   // Other hosts may have their own copy of a disc.
   return (state.disk ?? state.tpmState ?? state.nvram) === undefined ? 'fencing' : null;
 }
