@@ -24,6 +24,7 @@ const stamps = join(root, 'build', 'stamps');
 const ADDON = 'native/build/Release/dwcp.node';
 const WIRE = 'scripts/wire.mjs';
 const GENERATORS = [WIRE, 'scripts/wire-admin.mjs', 'scripts/wire-types.mjs'];
+const MARKS = 'scripts/mark-generators.mjs';
 const BUNDLE = 'scripts/bundle.mjs';
 const CODE_CACHE = 'scripts/code-cache.mjs';
 
@@ -119,6 +120,7 @@ export function setUpIfTouched() {
     'package-lock.json',
     'scripts/setup.mjs',
     ...GENERATORS,
+    MARKS,
     BUNDLE,
     CODE_CACHE,
   ];
@@ -196,7 +198,10 @@ export function setUp({
   }
   // Nothing can be fetched from inside the lab, so the guests of the demo are built too.
   if (kvm) fetchGuests(['kvm-lab', 'kvm-reader', 'counter']);
-  step('TypeScript', COMPILED, 'dist/src', () => run(packageBin('tsc'), ['-p', '.']));
+  step('TypeScript', [...COMPILED, MARKS], 'dist/src', () => {
+    run(packageBin('tsc'), ['-p', '.']);
+    run(process.execPath, [MARKS]);
+  });
   const bundled = ['src', 'tsconfig.json', ...wireInputs, BUNDLE, CODE_CACHE];
   step('bundle', bundled, 'dist/bundle/main.js', () => {
     run(process.execPath, [BUNDLE]);

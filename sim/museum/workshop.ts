@@ -103,6 +103,7 @@ function compile(root: string, files: readonly string[]): void {
     '-p',
     project,
   ]);
+  runOrThrow(root, process.execPath, ['scripts/mark-generators.mjs']);
   runOrThrow(root, process.execPath, ['scripts/bundle.mjs']);
 }
 

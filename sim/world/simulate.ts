@@ -8,6 +8,7 @@ import { type FaultKind, type FaultPlan, faultKinds } from './fault-plan.ts';
 import { Faults } from './faults.ts';
 import { isAsync, PromiseGuard } from './promises.ts';
 import type { Run, Scenario, Timing } from './scenario.ts';
+import { UnrunSteps } from './unrun-steps.ts';
 import type { Violation } from './violation.ts';
 import type { Witness } from './world.ts';
 import { World } from './world.ts';
@@ -140,6 +141,8 @@ export function simulate<I, O>(
   const clients = new Clients<I, O>(world, workload, rules as NonNullable<typeof scenario.clients>);
   const run: Run<I, O> = { world, clients };
   for (const checker of scenario.checkers ?? []) world.checkers.push(bindChecker(checker, run));
+  using unrunSteps = new UnrunSteps();
+  world.checkers.push(unrunSteps);
   const faults = new Faults(world, plan, scenario);
   const at = (atUs: number, kind: string, what: () => void): void => {
     world.schedule(atUs, 'phase', kind, null, what);

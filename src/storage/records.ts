@@ -8,7 +8,14 @@ import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Storage, StoredRecord } from '../ports/storage.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { call, callEach, runStepsWithoutClock, type Steps, tryCall } from '../util/steps.ts';
+import {
+  call,
+  callEach,
+  mayRunLater,
+  runStepsWithoutClock,
+  type Steps,
+  tryCall,
+} from '../util/steps.ts';
 import { decodeRecord, encodeRecord } from './record-format.ts';
 
 const RECORD_KEY_PATTERN = /^[a-z0-9-]+\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+$/u;
@@ -115,6 +122,7 @@ export class DiskStorage implements Storage {
   }
 
   #run<T>(steps: Steps<T>, done: Completion<T>): void {
+    mayRunLater(steps);
     this.#enqueue(done, (answer) => runStepsWithoutClock(steps, answer));
   }
 

@@ -16,6 +16,26 @@ interface Clock {
 
 export type Steps<T> = Generator<(done: Completion<unknown>) => void, T, Outcome<unknown>>;
 
+/** The simulator's hook for steps that are made and never run. */
+export interface GeneratorWatcher {
+  /** The generator calls the result when it begins. */
+  made(name: string): () => void;
+  spareNewest(): void;
+}
+
+declare global {
+  var dwcpGeneratorWatcher: GeneratorWatcher | undefined;
+}
+
+/**
+ * Declares that steps which were just made wait in a queue, or run only on some paths. The simulator
+ * takes any other steps that do not begin at once for a forgotten `yield*`.
+ */
+export function mayRunLater<T>(steps: Steps<T>): Steps<T> {
+  globalThis.dwcpGeneratorWatcher?.spareNewest();
+  return steps;
+}
+
 /** Makes a callback-style call, and returns its outcome (success or failure) without throwing. */
 export function* tryCall<T>(operation: (done: Completion<T>) => void): Steps<Outcome<T>> {
   return (yield operation) as Outcome<T>;
@@ -44,10 +64,12 @@ export function startCall<T>(operation: (done: Completion<T>) => void): Steps<T>
     earlyOutcome = outcome;
   };
   callWithThrowAsFailure(operation, (outcome) => onOutcome(outcome));
-  return call((done) => {
-    if (earlyOutcome === null) onOutcome = done;
-    else done(earlyOutcome);
-  });
+  return mayRunLater(
+    call((done) => {
+      if (earlyOutcome === null) onOutcome = done;
+      else done(earlyOutcome);
+    }),
+  );
 }
 
 /** Makes one call after another, up to the first failure. */

@@ -15,7 +15,7 @@ import {
   onAbortOrTimeout,
   validateAbortSignal,
 } from '../../util/pending-calls.ts';
-import { runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { mayRunLater, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { newMigrationIds } from '../ids.ts';
 import { validateGuestName, validateMigrateOptions } from '../options/accept.ts';
 import { acceptGuard } from '../vms/call-guard.ts';
@@ -112,6 +112,7 @@ export function runOnNode<T>(
   steps: Steps<T>,
   options?: CallOptions,
 ): Promise<T> {
+  mayRunLater(steps);
   return calls.begin((done) => runStepsWithoutClock(steps, done), options);
 }
 

@@ -33,7 +33,7 @@ import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
 import { parkedError } from '../../protocols/vms/parking.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { call, type Steps, tryCall } from '../../util/steps.ts';
+import { call, mayRunLater, type Steps, tryCall } from '../../util/steps.ts';
 import type { Parking } from '../process/parking.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { pickDiskDescription } from '../vmm/disk-parameters.ts';
@@ -439,6 +439,7 @@ export class DomainGuest implements Guest {
       options.endpoint.memory === 'direct'
         ? this.#memory.openDirect(options, openDeviceMigration)
         : DomainOutgoing.open(vm, options);
+    mayRunLater(memory);
     try {
       return yield* call<OutgoingMigration>((done) =>
         this.#disks.openOutgoing(options, (opened) => domain.run(memory, opened), done),
@@ -481,6 +482,7 @@ export class DomainGuest implements Guest {
 
   /** Unparks outside the queue, because that may have to wait for a turn in it. */
   #runUnparked<T>(action: string, steps: Steps<T>, done: Completion<T>): void {
+    mayRunLater(steps);
     if (!this.parking.isParked) return this.#runSerialized(steps, done);
     this.#domain.run(this.parking.requireUnparked(action), (unparked) =>
       unparked.ok ? this.#runSerialized(steps, done) : done(unparked),
@@ -488,6 +490,7 @@ export class DomainGuest implements Guest {
   }
 
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
+    mayRunLater(steps);
     const run = (): void =>
       this.#domain.run(steps, (outcome) => {
         this.#domain.countStateChange();

@@ -17,6 +17,7 @@ import {
   attempt,
   call,
   callWithThrowAsFailure,
+  mayRunLater,
   type Steps,
   sleep,
   tryCall,
@@ -110,7 +111,7 @@ export function* unpauseDomain(domain: Domain): Steps<void> {
   const resume = call<void>((done) =>
     domain.ask((libvirt, next) => libvirt.resume(id, next), done),
   );
-  yield* unpause(id.name, domain, host.clock, resume);
+  yield* unpause(id.name, domain, host.clock, mayRunLater(resume));
 }
 
 /** libvirt calls a domain running that has arrived asleep, so only QEMU can tell. */

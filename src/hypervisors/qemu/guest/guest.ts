@@ -35,7 +35,7 @@ import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.t
 import { faultOfRunState, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { parkedError } from '../../../protocols/vms/parking.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
-import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
+import { attempt, call, mayRunLater, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import type { Parking } from '../../process/parking.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuStorageHandover } from '../../vmm/handover/handover.ts';
@@ -304,7 +304,7 @@ export class QemuGuest implements Guest {
   *#unpause(): Steps<void> {
     const { process, clock } = this.#dependencies;
     yield* this.parking.requireUnparked('resume');
-    const resume = qmpSequenceSteps(process, runCommand('cont'));
+    const resume = mayRunLater(qmpSequenceSteps(process, runCommand('cont')));
     yield* unpause(this.reference.name, process, clock, resume);
   }
 

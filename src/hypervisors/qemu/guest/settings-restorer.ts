@@ -14,7 +14,7 @@ import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { readMigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { isMigrationOver, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
+import { call, mayRunLater, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { qmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 
@@ -140,6 +140,7 @@ export class MigrationSettingsRestorer {
   }
 
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
+    mayRunLater(steps);
     const runQueuedSteps = (): void =>
       runSteps(this.#dependencies.clock, steps, (outcome) => {
         this.#serialTaskQueue.shift();

@@ -24,7 +24,7 @@ import {
 import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
 import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
+import { call, mayRunLater, runSteps, type Steps, startCall } from '../../../util/steps.ts';
 import { refuseUndetectableMissedWrites } from '../../vmm/missed-writes.ts';
 import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { DirectOutgoing } from './direct.ts';
@@ -56,7 +56,7 @@ export function* openOutgoing(
   inspectedSource: InspectedSource,
   options: OutgoingOptions<QemuLaunch>,
 ): Steps<OutgoingMigration> {
-  const memory = openMemoryTransfer(vm, inspectedSource, options);
+  const memory = mayRunLater(openMemoryTransfer(vm, inspectedSource, options));
   if (!hasDisks(options)) return yield* memory;
   // Check now that the VM's devices and drives are still as described to the destination. Otherwise
   // a change would be noticed only after the disk copy, which may take hours.
