@@ -8,7 +8,6 @@ import { DwcpError } from '../../../util/errors.ts';
 import { isDeclaredShared } from '../../volumes/declared.ts';
 import { hasStorageIdentity } from '../../volumes/identity.ts';
 import type { VolumeRecord } from '../boot-volumes.ts';
-import type { ProtectionObstacle } from './obstacles.ts';
 
 /** A record outlasts a new definition, which may no longer have the disk. */
 export function unsafeReplicaOf(
@@ -20,7 +19,10 @@ export function unsafeReplicaOf(
   );
 }
 
-export function replicaObstacle({ file, flaw }: UnsafeReplica): ProtectionObstacle {
+export function replicaObstacle({ file, flaw }: UnsafeReplica): {
+  readonly reason: string;
+  readonly remedy: string;
+} {
   return {
     reason: `its disk ${file} ${flaw}, so a failover could boot from an outdated replica`,
     remedy:
