@@ -11,6 +11,11 @@ export function survivalOfOwnedVms(node: DwcpNode): readonly VmSurvival[] {
   return node.vms.survival(node.owners().map(({ vm }) => vm));
 }
 
+/** That is a problem. A missing quorum is none of its own, because the hosts that are down are. */
+export function isProtectedWithoutTarget({ isProtectionWanted, riskCause }: VmSurvival): boolean {
+  return isProtectionWanted && riskCause === 'noHost';
+}
+
 export function survivalWarnings(node: DwcpNode): readonly string[] {
   const all = survivalOfOwnedVms(node);
   const isNoneMeantTo = all.every(({ by, isProtectionWanted }) => !by && !isProtectionWanted);
@@ -20,8 +25,10 @@ export function survivalWarnings(node: DwcpNode): readonly string[] {
       'no VM would fail over if its host died; configure fencing, or run: dwcp vm protect --all',
     ];
   const vmsByRisk = new Map<string, string[]>();
-  for (const { vm, risk } of all) {
-    if (risk === null) continue;
+  for (const survival of all) {
+    const { vm, risk, riskCause } = survival;
+    // A stop that does not end has its own warning.
+    if (risk === null || riskCause === 'stopping' || isProtectedWithoutTarget(survival)) continue;
     if (!vmsByRisk.has(risk)) vmsByRisk.set(risk, []);
     vmsByRisk.get(risk)?.push(vm);
   }

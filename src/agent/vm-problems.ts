@@ -3,8 +3,10 @@
 import type { DwcpNode } from '../api/node.ts';
 import type { GroupMember } from '../api.ts';
 import type { VmProblemCause } from '../ports/vm-problems.ts';
+import type { VmSurvival } from '../ports/vms.ts';
 import { vmProblemError } from '../protocols/vms/problems.ts';
 import { shell } from '../util/shell.ts';
+import { isProtectedWithoutTarget } from './survival.ts';
 
 export interface VmProblem {
   readonly vm: string;
@@ -23,12 +25,14 @@ export function vmProblemsOf(node: DwcpNode): readonly VmProblem[] {
   const unreachable = members
     .filter(isUnreachable)
     .flatMap((member) => unreachableVmsOf(member, node));
+  const reachable = members.filter((member) => !isUnreachable(member));
+  const reported = reachable.flatMap((member) => reportedProblemsOf(member, node));
+  const namedVms = new Set([...waitingVms, ...reported.map(({ vm }) => vm)]);
   return [
-    ...members
-      .filter((member) => !isUnreachable(member))
-      .flatMap((member) => reportedProblemsOf(member, node)),
+    ...reported,
     ...waiting,
     ...unreachable.filter(({ vm }) => !waitingVms.has(vm)),
+    ...protectedVmsWithoutTarget(reachable, node).filter(({ vm }) => !namedVms.has(vm)),
   ];
 }
 
@@ -42,19 +46,39 @@ function reportedProblemsOf({ host, record }: GroupMember, node: DwcpNode): read
   const survivals = unprotected.length === 0 ? [] : node.vms.survival(unprotected);
   return problems.map(({ vm, cause }) => {
     const { message, hint } = vmProblemError(vm, host, cause);
-    const obstacle = survivals.find((each) => each.vm === vm)?.obstacle;
+    const survival = survivals.find((each) => each.vm === vm);
+    const obstacle = survival?.obstacle ?? survival?.risk;
     return { vm, cause, text: obstacle ? `${message}: ${obstacle}` : `${message}. ${hint}` };
   });
 }
 
+function protectedVmsWithoutTarget(
+  members: readonly GroupMember[],
+  node: DwcpNode,
+): readonly VmProblem[] {
+  const hostByVm = new Map(members.flatMap(({ host, vms }) => vms.map((vm) => [vm, host])));
+  return node.vms
+    .survival([...hostByVm.keys()])
+    .filter(isProtectedWithoutTarget)
+    .map(({ vm, risk }) => {
+      const { message } = vmProblemError(vm, hostByVm.get(vm) ?? '', 'unprotected');
+      return { vm, cause: 'unprotected', text: `${message}: ${risk}` };
+    });
+}
+
 function unreachableVmsOf({ host, vms }: GroupMember, node: DwcpNode): readonly VmProblem[] {
-  return node.vms.survival(vms).map(({ vm, by, countdownMs }) => {
-    const outlook = by === null ? 'It will not fail over, so' : 'Unless it fails over,';
-    const next =
-      countdownMs === null
-        ? `${outlook} bring ${host} back, or power it off and run: ${shell`dwcp vm claim ${vm} --host-is-fenced`}`
-        : `It fails over in ${Math.ceil(countdownMs / 1000)} s, unless ${host} returns`;
+  return node.vms.survival(vms).map((survival) => {
+    const { vm } = survival;
+    const next = describeOutlook(survival, host);
     const text = `the state of "${vm}" is unknown, because ${host} is unreachable. ${next}`;
     return { vm, cause: 'hostUnreachable', text };
   });
+}
+
+function describeOutlook({ vm, by, risk, countdownMs }: VmSurvival, host: string): string {
+  if (risk !== null) return `It will not fail over as things stand, because ${risk}`;
+  if (countdownMs !== null)
+    return `It fails over in ${Math.ceil(countdownMs / 1000)} s, unless ${host} returns`;
+  const outlook = by === null ? 'It will not fail over, so' : 'Unless it fails over,';
+  return `${outlook} bring ${host} back, or power it off and run: ${shell`dwcp vm claim ${vm} --host-is-fenced`}`;
 }

@@ -108,7 +108,8 @@ async function awaitLeases(
   const isAwaited = ({ name, survival }: ClusterVm): boolean => {
     if (!vms.has(name) || survival === undefined) return false;
     // The host's report, which names its watchdog, travels apart from the log.
-    return survival.by === 'lease' ? !isWanted || !survival.watchdog : survival.isCoverageDue;
+    if (survival.by !== 'lease') return survival.isCoverageDue;
+    return !isWanted || !survival.watchdog || survival.isCheckDue;
   };
   for (const endMs = performance.now() + COVERAGE_TIMEOUT_MS; ; await delay(POLL_INTERVAL_MS)) {
     const listed = await client.clusterVms();

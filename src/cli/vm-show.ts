@@ -54,7 +54,10 @@ function factsOf(vm: VmDetails): readonly (readonly [label: string, values: read
       ],
     ],
     ['autostart', [vm.autostart ? 'yes' : 'no']],
-    ['failover', survival ? [survival.summary, survival.obstacle ?? []].flat() : ['-']],
+    [
+      'failover',
+      survival ? [survival.summary, survival.obstacle ?? [], survival.risk ?? []].flat() : ['-'],
+    ],
     ['disks', orNone(vm.disks.map((disk) => words(disk.name, disk.source, disk.access)))],
     ['networks', orNone(vm.networks.map((nic) => words(nic.source, nic.model, nic.mac)))],
     ['console', vm.consoles ?? ['-']],

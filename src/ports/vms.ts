@@ -57,8 +57,15 @@ export interface VmSurvival {
   readonly wouldSurvive: boolean;
   /** What would prove that the VM has stopped. Null if nothing would, or if it has no owner. */
   readonly by: 'lease' | 'fencing' | null;
-  /** Why the failover would not succeed all the same, such as a lack of free memory. */
+  /** Why the failover would not succeed all the same, such as a lack of free memory, and what to do. */
   readonly risk: string | null;
+  /**
+   * `noHost`: no other host would admit the VM, or has a place for it beside the other VMs of its host.
+   * `quorum`: the other hosts would have none. `stopping`: it was asked to stop, and would stay off.
+   */
+  readonly riskCause: 'noHost' | 'quorum' | 'stopping' | null;
+  /** The other hosts have not been asked about the VM yet, which normally follows within seconds. */
+  readonly isCheckDue: boolean;
   readonly isProtectionWanted: boolean;
   /** Why wanted protection is not in effect, and what to do. Null if only a start is missing. */
   readonly obstacle: string | null;

@@ -285,6 +285,8 @@ export class FakeNode implements DwcpNode {
       vms.map((vm) => ({
         vm,
         wouldSurvive: true,
+        riskCause: null,
+        isCheckDue: false,
         by: 'lease',
         risk: null,
         isProtectionWanted: true,

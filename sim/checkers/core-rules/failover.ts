@@ -1,5 +1,6 @@
 /** The parts of the leader, the failover target and the voters in a failover. */
 
+import { NO_RULES } from '../../../src/ports/placement.ts';
 import { EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
@@ -7,6 +8,7 @@ import {
   FENCING_FAILED_CODE,
   NO_FENCING_COMMAND_CODE,
 } from '../../../src/protocols/vms/host-fencer.ts';
+import type { HostKnowledge } from '../../../src/protocols/vms/procedure.ts';
 import {
   AttestFencing,
   DropHeldCopies,
@@ -117,7 +119,7 @@ export const FAILOVER_RULES: CoreRules = {
         interfereDuring('fenceOwner', () => {
           fixture.accepts({ type: 'ended', ...fixture.run, ending: 'stopped', bootId });
           fixture.accepts({ type: 'register', vm: 'a VM', host: OWNER });
-          const queue = new FailoverQueue(known, (name) => (name === vm ? 'urgent' : 'normal'));
+          const queue = queueWithUrgent(vm, known);
           const tried = triedBy(queue);
           fixture.expect(tried === (isUnfinished ? vm : 'a VM'), `it first fails over "${tried}"`);
         }),
@@ -201,8 +203,7 @@ export const FAILOVER_RULES: CoreRules = {
   'only-the-leader-fails-over': (fresh) => {
     const fixture = fresh();
     const { vm, known } = fixture;
-    const newQueue = (): FailoverQueue =>
-      new FailoverQueue(known, (name) => (name === vm ? 'urgent' : 'background'));
+    const newQueue = (): FailoverQueue => queueWithUrgent(vm, known);
     fixture.accepts({ type: 'register', vm: 'a VM', host: OWNER });
     const queue = newQueue();
     fixture.expect(triedBy(queue) === vm, 'the urgent VM is not first');
@@ -219,3 +220,8 @@ export const FAILOVER_RULES: CoreRules = {
     fixture.expect(has(newQueue().step(DUE), 'probeLeader'), 'a dead leader is left in office');
   },
 };
+
+function queueWithUrgent(vm: string, known: HostKnowledge): FailoverQueue {
+  const rules = new Map([[vm, { ...NO_RULES, priority: 'urgent' as const }]]);
+  return new FailoverQueue({ ...known, rules: () => rules });
+}

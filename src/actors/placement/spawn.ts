@@ -37,6 +37,8 @@ export interface PlacementDependencies
 export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementActorMessage>;
   readonly ownFacts: PlacementOptions['ownFacts'];
+  /** Unlike the message `survey`, it opens no links in a large cluster. */
+  readonly surveyLinkedHosts: (done: Completion<Cluster>) => void;
   readonly plans: PlanTable;
   readonly rules: Shelf<VmRules>;
   readonly drains: Drains;
@@ -87,7 +89,9 @@ export function spawnPlacement(
     }),
   );
   router.register(PLACEMENT_ROUTE_PREFIX, actor, 'lose');
-  return { actor, ownFacts, plans, rules, drains, rates };
+  const surveyLinkedHosts = (done: Completion<Cluster>): void =>
+    tellCommand(dependencies.self, actor, { type: 'survey', done }, done);
+  return { actor, ownFacts, surveyLinkedHosts, plans, rules, drains, rates };
 }
 
 /** Fails if the VM's rules forbid the migration. Without rules to obey, it completes at once. */

@@ -3,7 +3,6 @@
  * host off (fencing) and, on the leader, starts the failovers.
  */
 
-import type { VmRules } from '../../ports/placement.ts';
 import type { Fencing, VmHostServices } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
 import type { HostFencer, HostFencerInput } from '../../protocols/vms/host-fencer.ts';
@@ -21,7 +20,6 @@ export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
   readonly leaseExpiry: LeaseExpiry;
   /** A host without fencing of its own asks the others. */
   readonly canAnyHostFence: () => boolean;
-  readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
   readonly catchUpLog: () => void;
   /** Tells all hosts why the VM has not started. */
@@ -72,7 +70,7 @@ class FencingActor {
 
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
-    this.#failoverQueue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
+    this.#failoverQueue = new FailoverQueue(dependencies.knowledge);
     schedulePoll(context, POLL_INTERVAL_US);
   }
 

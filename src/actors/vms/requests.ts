@@ -64,6 +64,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     vm: vmNameSchema,
     stateIsLost: z.boolean().optional(),
     vmCountMax: optional(amount),
+    isRepeated: z.boolean().optional(),
     cause: optional(causeSchema),
     ifHeld: optional(leaseSchema),
   }),

@@ -3,7 +3,6 @@
 import type { StartNodeOptions } from '../../api.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { EventNote } from '../../ports/events.ts';
-import { NO_RULES } from '../../ports/placement.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { Fencing } from '../../ports/vms.ts';
 import { FenceDeviceTrust } from '../../protocols/vms/fence-device-trust.ts';
@@ -12,7 +11,6 @@ import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ClusterEvents } from '../events/cluster-events.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeView } from '../view/view.ts';
 import { describeDistrust, fenceMonitorActor } from './fence-monitor.ts';
 import { deadHostFencingActor, type FencingDependencies, type FencingMessage } from './fencing.ts';
@@ -22,7 +20,6 @@ interface SpawnFencingDependencies
   extends Pick<KnowledgeDependencies, 'clock' | 'ports' | 'view'>,
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
-  readonly placement: SpawnedPlacement;
   readonly storage: Storage;
   readonly events: ClusterEvents;
 }
@@ -38,7 +35,7 @@ const FENCING_REPORTS_MAX_AGE_US = 1_000_000;
 
 export function spawnFencing(
   host: ActorHost,
-  { clock, events, fencing, ports, placement, storage, view, warn }: SpawnFencingDependencies,
+  { clock, events, fencing, ports, storage, view, warn }: SpawnFencingDependencies,
   vms: Pick<
     FencingDependencies,
     'knowledge' | 'leaseExpiry' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'
@@ -110,7 +107,6 @@ export function spawnFencing(
           events.report(fencingNote(knowledge.self, name, outcome));
           done(outcome);
         }),
-      priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
       warn,
     }),
   );

@@ -19,6 +19,8 @@ import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
 import type {
+  AdmitAnswer,
+  AdmitTerms,
   BootAction,
   FenceProof,
   HostChoice,
@@ -32,17 +34,13 @@ import { survivalOf } from '../../protocols/vms/protection/survival.ts';
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { runSteps, runStepsWithoutClock } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
 import { noAnswerError, PeerCalls, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
-import {
-  DEFINITION_DOCUMENT_KIND,
-  type Definition,
-  vmFactsOfSpec,
-} from '../definitions/definition.ts';
+import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import type { ClusterEvents } from '../events/cluster-events.ts';
 import { causeOfUnaskedBoot } from '../events/notes.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
@@ -70,6 +68,8 @@ import {
   vmProcedureActor,
 } from './procedures.ts';
 import { putDefinition } from './put-definition.ts';
+import { Rehearsals } from './rehearsal/rehearsals.ts';
+import { rehearsalWatchActor } from './rehearsal/watch.ts';
 import {
   EVENT_KIND_BY_REQUEST,
   type ForwardedRequest,
@@ -94,7 +94,7 @@ export interface VmsDependencies
   readonly placement: SpawnedPlacement;
   readonly events: ClusterEvents;
   readonly bootCount: number;
-  readonly peers: { readonly own: HostPort | null };
+  readonly peers: { readonly own: HostPort | null; readonly isLargeCluster: boolean };
 }
 
 const DONE_INPUT: VmInput = { type: 'done' };
@@ -116,6 +116,7 @@ export class VmSubsystem {
   readonly #procedures: ActorRef<ProceduresMessage>;
   readonly #peerCalls: PeerCalls<VmCallRequest, typeof VM_CALLS.answerSchemas>;
   readonly #fencing: SpawnedFencing;
+  readonly #rehearsals: Rehearsals;
   readonly #lease: SpawnedLease | null;
   readonly #restartActor: ActorRef<RestartMessage> | null;
   readonly #slowProcessTracker: SlowProcessTracker;
@@ -180,6 +181,12 @@ export class VmSubsystem {
       catchUpLog: () => this.#definitions.catchUp(() => {}),
       publishStartBlocker,
     });
+    this.#rehearsals = new Rehearsals({
+      ...dependencies,
+      knowledge,
+      admit: ({ vm, host, isRepeated }, done) => this.#askToAdmit(vm, host, { isRepeated }, done),
+    });
+    host.spawn(rehearsalWatchActor({ ...dependencies, knowledge, rehearsals: this.#rehearsals }));
     const { guard } = ports;
     this.#lease = guard ? spawnLease(host, { ...dependencies, knowledge, guard }) : null;
     const unlistedDomains = (): readonly string[] =>
@@ -267,11 +274,7 @@ export class VmSubsystem {
       members,
       hostBoundStateOf: (vm) =>
         hostBoundStateOf(vm, this.#definitions.get(vm), diskLocationFacts(this.#dependencies)),
-      memoryBytesOf: (vm) => {
-        const spec = this.knowledge.specOf(vm);
-        const facts = outcomeOf(() => spec && vmFactsOfSpec(vm, spec));
-        return (facts.ok && facts.value?.memoryBytes) || 0;
-      },
+      rehearsalOf: (vm) => this.#rehearsals.verdicts.of(vm),
       countdownMsOf: this.#fencing.countdownMsOf,
     });
   }
@@ -322,19 +325,27 @@ export class VmSubsystem {
   ): void {
     const { node, adoption, ownership, placement, endReports, view } = this.#dependencies;
     const done = mapToInput(answer, () => DONE_INPUT);
+    const onSurveyed = mapToInput<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
     switch (action.type) {
       case 'catchUp':
         return this.listings.catchUpAndParseDefinitions(done);
       case 'reserve':
         registerCleanUp(this.#slowProcessTracker.markStarting(vm, action.spec));
         return this.#perform(vm, { type: 'survey' }, answer, registerCleanUp);
-      case 'survey': {
-        const onSurveyed = mapToInput<Cluster>(answer, (cluster) => ({
-          type: 'surveyed',
-          cluster,
-        }));
-        return tellOrFail(placement.actor, { type: 'survey', done: onSurveyed }, answer);
-      }
+      case 'survey':
+        if (!action.isAutomaticStart)
+          return tellOrFail(placement.actor, { type: 'survey', done: onSurveyed }, answer);
+        return runSteps(
+          this.clock,
+          this.#rehearsals.surveyForAutomaticStart(vm, action.neededHost),
+          onSurveyed,
+        );
+      case 'rehearse':
+        return runSteps(
+          this.clock,
+          this.#rehearsals.refusalOf(vm),
+          mapToInput(answer, (error) => (error ? { type: 'refused', error } : DONE_INPUT)),
+        );
       case 'ask':
         return this.#sendRequest(action.host, action.request, (outcome) => {
           if (!outcome.ok) this.#hostChoiceByVm.delete(vm);
@@ -379,11 +390,7 @@ export class VmSubsystem {
         const needs = this.knowledge.needsOf(vm);
         if (needs.ok) this.#hostChoiceByVm.set(vm, { facts: needs.value.facts, host: action.host });
         registerCleanUp(() => this.#hostChoiceByVm.delete(vm));
-        const request = { type: 'admit', vm, stateIsLost: action.stateIsLost } as const;
-        return this.#sendRequest(action.host, request, (admitted) => {
-          if (!admitted.ok) return answer(succeeded({ type: 'refused', error: admitted.error }));
-          answer(succeeded({ type: 'admitted', hasNoWarnings: admitted.value }));
-        });
+        return this.#askToAdmit(vm, action.host, { stateIsLost: action.stateIsLost }, answer);
       }
       case 'check':
         return runStepsWithoutClock(
@@ -435,6 +442,13 @@ export class VmSubsystem {
       default:
         return this.domains.perform(vm, action, answer);
     }
+  }
+
+  #askToAdmit(vm: string, host: string, terms: AdmitTerms, done: Completion<AdmitAnswer>): void {
+    this.#sendRequest(host, { type: 'admit', vm, ...terms }, (admitted) => {
+      if (admitted.ok) done(succeeded({ type: 'admitted', hasNoWarnings: admitted.value }));
+      else done(succeeded({ type: 'refused', error: admitted.error }));
+    });
   }
 
   #boot(vm: string, plan: BootAction, done: Completion<unknown>): void {

@@ -53,6 +53,11 @@ function zoneIndexByHost(zone: string, hosts: readonly HostFacts[]): Int32Array 
   return Int32Array.from(hosts, ({ labels }) => names.indexOf(labels[zone]));
 }
 
+/** Whether a host's fitness for the VM depends on the VMs of other hosts too. */
+export function hasTiesAcrossHosts(rules: VmRules | undefined): boolean {
+  return rules?.ties.some(({ type, zone }) => type !== 'apart' || zone !== 'host') ?? false;
+}
+
 export function describeAffinityRule({ type, group, zone, count }: VmTie): string {
   if (type === 'apart') return `at most ${count} of "${group}" may share a ${zone}`;
   if (type === 'together') return `all of "${group}" must share a ${zone}`;

@@ -114,6 +114,8 @@ export interface Cluster {
   /** The VMs that a host had when it was last drained. */
   readonly vmsAtLastDrainOf?: (host: string) => readonly string[];
   readonly stoppedVms?: StoppedVms;
+  /** The VMs among `hosts` that do not run yet, but are more urgent than the one to be started. */
+  readonly keptRoom?: readonly { readonly vm: string; readonly host: string }[];
   /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
   /** The VM's owner in the replicated log. Absent for a cluster that exists only as a model. */

@@ -3,8 +3,9 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import { chooseHost, type HostPreference } from './choice.ts';
-import { type BootConsent, withConsent } from './lost-state.ts';
+import { withConsent } from './lost-state.ts';
 import {
+  type AdmitTerms,
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
@@ -22,7 +23,7 @@ const SHOWN_REFUSALS_MAX = 5;
 
 export class HostSearch {
   readonly cluster: Cluster;
-  readonly #vm: VmFacts;
+  readonly vm: VmFacts;
   readonly #preference: HostPreference;
   readonly #knowledge: HostKnowledge;
   readonly #refusalByHost = new Map<string, DwcpError>();
@@ -30,7 +31,7 @@ export class HostSearch {
   readonly #hostsUnsureOfAdmission = new Set<string>();
 
   constructor(vm: VmFacts, cluster: Cluster, preference: HostPreference, knowledge: HostKnowledge) {
-    this.#vm = vm;
+    this.vm = vm;
     this.cluster = cluster;
     this.#preference = preference;
     this.#knowledge = knowledge;
@@ -43,7 +44,7 @@ export class HostSearch {
       ...this.#hostsUnsureOfAdmission,
     ];
     const best = chooseHost(
-      this.#vm,
+      this.vm,
       this.cluster,
       { ...this.#preference, avoidedHosts: avoided },
       this.#knowledge,
@@ -67,13 +68,21 @@ export class HostSearch {
     return this.next();
   }
 
+  /** The cluster as the next VM's search finds it. */
+  clusterWithVmOn(host: string): Cluster {
+    const hosts = this.cluster.hosts.map((each) =>
+      each.name === host ? { ...each, vms: [...each.vms, this.vm] } : each,
+    );
+    return { ...this.cluster, hosts };
+  }
+
   #refusal(): DwcpError | null {
     const [first] = this.#refusalByHost.values();
     if (first === undefined) return null;
     const reasons = [...this.#refusalByHost]
       .slice(0, SHOWN_REFUSALS_MAX)
       .map(([host, { message }]) => `on ${host}: ${message}`);
-    const what = `"${this.#vm.name}" cannot start ${reasons.join('; nor ')}`;
+    const what = `"${this.vm.name}" cannot start ${reasons.join('; nor ')}`;
     return new DwcpError(first.code, what, first.hint === null ? {} : { hint: first.hint });
   }
 }
@@ -81,7 +90,7 @@ export class HostSearch {
 type Phase = 'catchingUp' | 'checking';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
-  new: ['catchingUp'],
+  new: ['catchingUp', 'checking', 'ended'],
   catchingUp: ['checking', 'ended'],
   checking: ['ended'],
   ended: [],
@@ -89,28 +98,30 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 /** A candidate's part. It judges the definition in the log, so it takes no peer's word for anything. */
 export class CheckBoot extends Procedure<Phase, boolean> {
-  readonly #consent: BootConsent;
+  readonly #terms: AdmitTerms;
 
-  constructor(vm: string, knowledge: HostKnowledge, consent: BootConsent = {}) {
+  constructor(vm: string, knowledge: HostKnowledge, terms: AdmitTerms = {}) {
     super(vm, knowledge, TRANSITIONS);
-    this.#consent = consent;
+    this.#terms = terms;
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<boolean> {
     switch (phase) {
       case 'new':
-        return this.enter('catchingUp', { type: 'catchUp' });
-      case 'catchingUp': {
-        const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
-        if (!spec.ok) return this.fail(spec.error);
-        return this.enter('checking', {
-          type: 'check',
-          spec: withConsent(spec.value, this.#consent),
-        });
-      }
+        return this.#terms.isRepeated
+          ? this.#check()
+          : this.enter('catchingUp', { type: 'catchUp' });
+      case 'catchingUp':
+        return this.#check();
       case 'checking':
         assert(input.type === 'admitted', 'a check that has not failed admits the VM');
         return this.succeed(input.hasNoWarnings);
     }
+  }
+
+  #check(): VmEffects<boolean> {
+    const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
+    if (!spec.ok) return this.fail(spec.error);
+    return this.enter('checking', { type: 'check', spec: withConsent(spec.value, this.#terms) });
   }
 }

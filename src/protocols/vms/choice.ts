@@ -1,4 +1,5 @@
 /** Whether a VM may start at all, and on which host. */
+import type { HostVerdict, PlacementRule } from '../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import {
@@ -12,6 +13,8 @@ import { smallestConflictingRuleSet } from '../placement/conflict.ts';
 import { rankHostsForStart } from '../placement/verdicts.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
+
+const RULES_OF_A_VM: readonly PlacementRule[] = ['label', 'near', 'apart', 'together', 'spread'];
 
 export interface HostPreference {
   readonly requestedHost?: string | undefined;
@@ -89,14 +92,28 @@ export function chooseHost(
     firstBootError ??= spec.error;
   }
   if (firstBootError !== null) return failed(firstBootError);
+  return failed(placementError(vm.name, hosts, cluster));
+}
+
+function placementError(vm: string, hosts: readonly HostVerdict[], cluster: Cluster): DwcpError {
   const refusals = hosts.flatMap((verdict) => verdict.refusals);
-  const what = `no host can run "${vm.name}" because of the placement rules: ${smallestConflictingRuleSet(refusals).join(' and ')}`;
+  if (refusals.length === 0)
+    return new DwcpError('ERR_DWCP_PLACEMENT', `no other host answers that could run "${vm}"`, {
+      hint: 'See the hosts with: dwcp host list',
+    });
+  const [kept] = cluster.keptRoom ?? [];
+  const rival = kept ? `, after the more urgent "${kept.vm}"` : '';
+  const what = `no host can run "${vm}" because of the placement rules: ${smallestConflictingRuleSet(refusals).join(' and ')}${rival}`;
   const reasons = refusals.slice(0, 5).map(({ host, reason }) => `On ${host}, ${reason}.`);
+  if (refusals.some(({ rule }) => RULES_OF_A_VM.includes(rule)))
+    reasons.unshift(
+      `Add a host that fits, or drop its rules with "${shell`dwcp vm set ${vm} --clear`}".`,
+    );
   if (refusals.some(({ rule }) => rule === 'room'))
     reasons.push(
       'To let a host promise more memory than it has, raise memoryOvercommit in its configuration.',
     );
-  return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') }));
+  return new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') });
 }
 
 function missingHostError(host: string, isMember: boolean): DwcpError {

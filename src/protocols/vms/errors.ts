@@ -45,3 +45,16 @@ export function hostShuttingDownError(host: string): DwcpError {
     hint: 'Choose another host, or wait until it is back. If it stays up, restart its agent.',
   });
 }
+
+/** The log keeps no more of the reason why a VM has not started. */
+const START_OBSTACLE_CHARS_MAX = 250;
+
+/** The error's message, and as many whole sentences of its hint as the log has room for. */
+export function startObstacleText({ message, hint }: DwcpError): string {
+  let text = message;
+  for (const sentence of hint?.split(/\.(?: |$)/).filter(Boolean) ?? []) {
+    if (text.length + sentence.length + 2 > START_OBSTACLE_CHARS_MAX) break;
+    text += `. ${sentence}`;
+  }
+  return text;
+}

@@ -3,12 +3,13 @@
  * first. They are placed one after another, so that each counts those before it, and boot side by side.
  */
 
-import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
+import { startObstacleText } from './errors.ts';
 import { FENCING_FAILED_CODE } from './host-fencer.ts';
 import type { HostKnowledge } from './procedure.ts';
 import { isStopping, isStopUnfinished } from './restart/wanted.ts';
+import { inOrderOfUrgency } from './urgency.ts';
 
 export type QueueInput =
   /**
@@ -50,7 +51,6 @@ const FENCE_RETRY_DELAY_ROUNDS = 5;
 
 export class FailoverQueue {
   readonly #knowledge: HostKnowledge;
-  readonly #priorityOf: (vm: string) => VmRules['priority'];
   readonly #phases = new PhaseMachine<Phase>('the failover queue', TRANSITIONS, 'idle');
   #vmsLeftInRound: string[] = [];
   #roundNumber = 0;
@@ -62,9 +62,8 @@ export class FailoverQueue {
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
   readonly #lastObstacleByVm = new Map<string, string>();
 
-  constructor(knowledge: HostKnowledge, priorityOf: (vm: string) => VmRules['priority']) {
+  constructor(knowledge: HostKnowledge) {
     this.#knowledge = knowledge;
-    this.#priorityOf = priorityOf;
   }
 
   step(input: QueueInput): readonly QueueEffect[] {
@@ -132,13 +131,12 @@ export class FailoverQueue {
       (vm) => this.#needsNewOwner(vm) && !this.#paceByStartingVm.has(vm),
     );
     if (vms.length === 0) this.#lastObstacleByVm.clear();
-    const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
     this.#roundNumber += 1;
     for (const [host, round] of this.#retryRoundByHost)
       if (round <= this.#roundNumber) this.#retryRoundByHost.delete(host);
-    this.#vmsLeftInRound = vms
-      .filter((vm) => !this.#needsFencing(vm) || !this.#retryRoundByHost.has(this.#ownerOf(vm)))
-      .sort((a, b) => weightOf(b) - weightOf(a));
+    this.#vmsLeftInRound = inOrderOfUrgency(vms, this.#knowledge).filter(
+      (vm) => !this.#needsFencing(vm) || !this.#retryRoundByHost.has(this.#ownerOf(vm)),
+    );
     return this.#failOverNextVm();
   }
 
@@ -158,6 +156,6 @@ export class FailoverQueue {
   #warnOfNewObstacle(vm: string, outcome: Outcome<void>): readonly QueueEffect[] {
     if (outcome.ok || outcome.error.message === this.#lastObstacleByVm.get(vm)) return [];
     this.#lastObstacleByVm.set(vm, outcome.error.message);
-    return [{ type: 'warn', vm, obstacle: outcome.error.message }];
+    return [{ type: 'warn', vm, obstacle: startObstacleText(outcome.error) }];
   }
 }

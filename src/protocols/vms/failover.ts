@@ -5,7 +5,7 @@
  */
 
 import { assert } from '../../util/assert.ts';
-import { DwcpError, type Outcome } from '../../util/errors.ts';
+import { DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type CandidateHost, HostSearch } from './admission.ts';
 import { secondCopyRefusal } from './choice.ts';
@@ -72,18 +72,9 @@ export class Failover extends Procedure<Phase, void> {
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
     switch (phase) {
       case 'new': {
-        const needs = this.knowledge.needsOf(this.vm);
-        if (!needs.ok) return this.fail(needs.error);
-        const unsafe = unsafeFailoverError(this.vm, this.knowledge.volumeRecordOf(this.vm));
-        if (unsafe !== null) return this.fail(unsafe);
-        if (needs.value.diskHost === null) return this.enter('surveying', { type: 'survey' });
-        return this.fail(
-          new DwcpError(
-            'ERR_DWCP_LOCAL_DISK',
-            `"${this.vm}" cannot fail over: it has local disks or saved memory on "${needs.value.diskHost}"`,
-            { hint: 'Bring that host back. Only a VM whose disks are all shared can fail over.' },
-          ),
-        );
+        const refusal = failoverRefusal(this.vm, this.knowledge);
+        if (refusal !== null) return this.fail(refusal);
+        return this.enter('surveying', { type: 'survey', isAutomaticStart: true });
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
@@ -109,8 +100,8 @@ export class Failover extends Procedure<Phase, void> {
 
   #chooseTargetHost(cluster: Cluster): VmEffects<void> {
     const { vm, knowledge } = this;
-    const needs = knowledge.needsOf(vm);
-    if (!needs.ok) return this.fail(needs.error);
+    const search = failoverSearch(vm, cluster, knowledge);
+    if (!search.ok) return this.fail(search.error);
     const refusal = secondCopyRefusal(vm, null, cluster);
     if (refusal !== null) return this.fail(refusal);
     // A VM that stays off needs no free memory.
@@ -119,13 +110,7 @@ export class Failover extends Procedure<Phase, void> {
       this.#otherHostsForStop = hosts.filter((host) => host !== knowledge.self);
       return this.#handOverTo(knowledge.self);
     }
-    // The destination of an unfinished migration may still have a process under the VM's name. If it
-    // does, it refuses to take over.
-    const to = knowledge.log().get(vm)?.migration?.to;
-    const destinationHoldsCopy =
-      to !== undefined && findHostFacts(cluster, to)?.heldCopies?.[vm] !== undefined;
-    const preference = destinationHoldsCopy ? { avoidedHosts: [to] } : { lastResort: to };
-    this.#search = new HostSearch(needs.value.facts, cluster, preference, knowledge);
+    this.#search = search.value;
     return this.#tryCandidate(this.#search.next(), cluster);
   }
 
@@ -173,6 +158,37 @@ export class Failover extends Procedure<Phase, void> {
     const request = { type: 'inherit', vm: this.vm } as const;
     return this.enter('takingOver', { type: 'ask', host: this.#targetHost, request });
   }
+}
+
+/** Why the VM cannot fail over to any host, or null. */
+export function failoverRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
+  const needs = knowledge.needsOf(vm);
+  if (!needs.ok) return needs.error;
+  const unsafe = unsafeFailoverError(vm, knowledge.volumeRecordOf(vm));
+  if (unsafe !== null) return unsafe;
+  if (needs.value.diskHost === null) return null;
+  return new DwcpError(
+    'ERR_DWCP_LOCAL_DISK',
+    `"${vm}" cannot fail over: it has local disks or saved memory on "${needs.value.diskHost}"`,
+    { hint: 'Bring that host back. Only a VM whose disks are all shared can fail over.' },
+  );
+}
+
+/** The search for the VM's new host, in a failover and in its rehearsal. */
+export function failoverSearch(
+  vm: string,
+  cluster: Cluster,
+  knowledge: HostKnowledge,
+): Outcome<HostSearch> {
+  const needs = knowledge.needsOf(vm);
+  if (!needs.ok) return needs;
+  // The destination of an unfinished migration may still have a process under the VM's name. If it
+  // does, it refuses to take over.
+  const to = knowledge.log().get(vm)?.migration?.to;
+  const destinationHoldsCopy =
+    to !== undefined && findHostFacts(cluster, to)?.heldCopies?.[vm] !== undefined;
+  const preference = destinationHoldsCopy ? { avoidedHosts: [to] } : { lastResort: to };
+  return succeeded(new HostSearch(needs.value.facts, cluster, preference, knowledge));
 }
 
 function cancellingHeldMigrationsError(vm: string): DwcpError {

@@ -132,6 +132,14 @@ export interface BootRequest extends BootConsent {
   readonly vmCountMax?: number | undefined;
 }
 
+export interface AdmitTerms extends BootConsent {
+  /**
+   * A rehearsal asks again about the same definition, so the receiver does not catch up with the log,
+   * which costs an entry. A host of 0.4.0 does all the same.
+   */
+  readonly isRepeated?: boolean | undefined;
+}
+
 /** A request from one host to another, as sent over the link. */
 export type VmRequest =
   /**
@@ -149,7 +157,7 @@ export type VmRequest =
   /** Like `start`, but only while the log says that the VM should run. */
   | { readonly type: 'restart'; readonly vm: string }
   /** Asks whether the receiver could boot the VM. It answers false if that is uncertain. */
-  | ({ readonly type: 'admit'; readonly vm: string } & BootConsent)
+  | ({ readonly type: 'admit'; readonly vm: string } & AdmitTerms)
   /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
   | {
       readonly type: 'guard';
@@ -216,8 +224,13 @@ export type VmAction =
   | DomainAction
   /** Applies everything that the cluster has committed so far. Needs a quorum. */
   | { readonly type: 'catchUp' }
-  /** Collects the state of all hosts. Answered by `surveyed`. */
-  | { readonly type: 'survey' }
+  /**
+   * Collects the state of all hosts. Answered by `surveyed`. For an automatic start, the more urgent VMs
+   * that wait for one count as placed, if possible on another host than `neededHost`.
+   */
+  | { readonly type: 'survey'; readonly isAutomaticStart?: boolean; readonly neededHost?: string }
+  /** Answered by `refused` if no other host would run the VM after its owner's death. */
+  | { readonly type: 'rehearse' }
   /** Like `survey`, but from now on this host reports the VM as starting, as during `boot`. */
   | { readonly type: 'reserve'; readonly spec: StoredSpec }
   /** Answered by `timeout`. */
@@ -288,13 +301,16 @@ export type VmEffect<Result> =
   | { readonly type: 'audit'; readonly message: string }
   | { readonly type: 'finish'; readonly outcome: Outcome<Result> };
 
+export type AdmitAnswer =
+  | { readonly type: 'admitted'; readonly hasNoWarnings: boolean }
+  | { readonly type: 'refused'; readonly error: DwcpError };
+
 export type VmInput =
   | DomainReadResult
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }
-  | { readonly type: 'admitted'; readonly hasNoWarnings: boolean }
-  | { readonly type: 'refused'; readonly error: DwcpError }
+  | AdmitAnswer
   | { readonly type: 'failed'; readonly error: DwcpError };
 
 export type VmEffects<Result> = readonly VmEffect<Result>[];

@@ -4,6 +4,7 @@ import { STOPPED_WITHOUT_PROCESS } from '../../ports/ownership/wanted.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
+import { hasTiesAcrossHosts } from '../placement/affinity.ts';
 import type { Cluster } from '../placement/cluster.ts';
 import { CheckBoot } from './admission.ts';
 import { bootAction } from './boot.ts';
@@ -155,8 +156,7 @@ class Boot extends Procedure<BootPhase, void> {
   }
 
   #dependsOnOtherHosts(): boolean {
-    const ties = this.knowledge.rules().get(this.vm)?.ties ?? [];
-    return ties.some(({ type, zone }) => type !== 'apart' || zone !== 'host');
+    return hasTiesAcrossHosts(this.knowledge.rules().get(this.vm));
   }
 }
 

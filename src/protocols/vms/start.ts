@@ -107,7 +107,9 @@ export class Start extends Procedure<Phase, VmPlace> {
       case 'catchingUp': {
         this.#isCancellableByStop ||= wouldStopChangeState(vm, knowledge);
         const needs = knowledge.needsOf(vm);
-        return needs.ok ? this.enter('surveying', { type: 'survey' }) : this.fail(needs.error);
+        if (!needs.ok) return this.fail(needs.error);
+        const isAutomaticStart = this.#failedHosts !== undefined;
+        return this.enter('surveying', { type: 'survey', isAutomaticStart });
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');

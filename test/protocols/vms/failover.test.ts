@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { VmRules } from '../../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
@@ -123,8 +122,8 @@ describe('the leader', () => {
 
   it('fails over urgent VMs first, one at a time, warns once, and stops when it loses leadership', () => {
     const scene = new Scene();
-    const priorityOf = (vm: string): VmRules['priority'] => (vm === 'w' ? 'urgent' : 'normal');
-    const queue = new FailoverQueue(scene.known, priorityOf);
+    scene.setPriority('w', 'urgent');
+    const queue = new FailoverQueue(scene.known);
     const step = (input: Parameters<typeof queue.step>[0]) =>
       queue
         .step(input)
@@ -168,7 +167,7 @@ it('a failover skips each host whose storage is not mounted, and fails if no hos
 
 it("failed fencing postpones the failover of all of a host's VMs, while other failures affect one VM", () => {
   const after = (code: DwcpError['code']) => {
-    const queue = new FailoverQueue(new Scene().known, () => 'normal');
+    const queue = new FailoverQueue(new Scene().known);
     const due = () => queue.step({ type: 'due', hosts: ['b'] }).length;
     due();
     const effects = queue.step({
@@ -183,7 +182,7 @@ it("failed fencing postpones the failover of all of a host's VMs, while other fa
 });
 
 it('eight failovers boot at once, and one that is slow or has ended makes room for the next', () => {
-  const queue = new FailoverQueue(new Scene().known, () => 'normal');
+  const queue = new FailoverQueue(new Scene().known);
   const next = (input: Parameters<typeof queue.step>[0]): string =>
     queue
       .step(input)

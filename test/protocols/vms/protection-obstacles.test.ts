@@ -6,7 +6,8 @@ import { FORMAT_5, LATEST_FORMAT } from '../../../src/protocols/ownership/format
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { protectionObstacle } from '../../../src/protocols/vms/protection/obstacles.ts';
 import { SetProtection } from '../../../src/protocols/vms/protection/protect.ts';
-import { DwcpError } from '../../../src/util/errors.ts';
+import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
+import { DwcpError, type ErrorCode } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps } from './scene.ts';
 
 function logOf({ engine = 'raft', voters = 3, format = LATEST_FORMAT } = {}) {
@@ -71,14 +72,11 @@ test('whatever only one host has of a plain QEMU is named', () => {
 
 test('a VM is protected only if another host could start it', () => {
   const scene = new Scene();
-  for (const host of ['a', 'b', 'c']) scene.log.apply({ type: 'join', host });
   const spec = { kind: 'memory', memoryBytes: 1, dirtyBytesPerSec: 0 } as const;
   const protect = () => new SetProtection('v', true, { ...scene.known, specOf: () => spec });
-  const refused = { type: 'refused', error: new DwcpError('ERR_DWCP_NOT_MOUNTED', '') } as const;
-  const asked = ['catchUp', 'admit a', 'admit c'];
-  assert.deepEqual(steps(protect(), BEGIN, DONE, refused, refused), [...asked, refused.error.code]);
-  assert.deepEqual(
-    steps(protect(), BEGIN, DONE, refused, { type: 'admitted', hasNoWarnings: true }, DONE),
-    [...asked, 'putProtection', 'ok'],
-  );
+  const outcomeAfter = (answer: VmInput) => steps(protect(), BEGIN, DONE, answer).slice(1);
+  const refused = (code: ErrorCode): VmInput => ({ type: 'refused', error: new DwcpError(code, '') });
+  assert.deepEqual(outcomeAfter(refused('ERR_DWCP_NOT_MOUNTED')), ['rehearse', 'ERR_DWCP_NOT_MOUNTED']);
+  assert.deepEqual(outcomeAfter(refused('ERR_DWCP_PLACEMENT')), ['rehearse', 'putProtection']);
+  assert.deepEqual(outcomeAfter(DONE), ['rehearse', 'putProtection']);
 });

@@ -181,7 +181,7 @@ test('a VM on a dead host can be stopped without that host, and then does not fa
   log.apply({ type: 'register', vm: 'x', host: 'c' });
   report(scene, 2, 'hostDown', 'c');
   scene.dead = ['c'];
-  const due = () => new FailoverQueue(known, () => 'normal').step({ type: 'due', hosts: ['c'] });
+  const due = () => new FailoverQueue(known).step({ type: 'due', hosts: ['c'] });
   assert.equal(due().length, 1);
   const takeover = new Takeover('x', known);
   const proof = { owner: 'c', epoch: 2, bootCount: undefined };

@@ -5,6 +5,7 @@ import { writableDisksOfSpec } from '../../../src/actors/definitions/defined-dis
 import type { ReportedDomain } from '../../../src/ports/domains.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
+import { NO_RULES, type VmRules } from '../../../src/ports/placement.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
@@ -53,6 +54,7 @@ export class Scene {
   readonly exemptions: Map<string, DomainExemption> = new Map();
   adopter: string | null = null;
   starting: string[] = [];
+  readonly rules: Map<string, VmRules> = new Map();
   readonly known: HostKnowledge = {
     self: 'a',
     domains: {
@@ -101,7 +103,7 @@ export class Scene {
     volumeRecordOf: () => null,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
     ownFacts: () => ({ ...EMPTY_HOST, name: 'a', memoryBytes: 2 ** 30 }),
-    rules: () => new Map(),
+    rules: () => this.rules,
     hostChoices: () => [],
     bootInputsVersion: () => '',
     bootSpec: (_, host) =>
@@ -112,6 +114,10 @@ export class Scene {
 
   constructor() {
     for (const vm of ['v', 'w']) this.log.apply({ type: 'register', vm, host: 'b' });
+  }
+
+  setPriority(vm: string, priority: VmRules['priority']): void {
+    this.rules.set(vm, { ...NO_RULES, priority });
   }
 
   restartAgent(host: string): void {

@@ -8,16 +8,22 @@ import { type SurvivalFacts, survivalOf } from '../../../src/protocols/vms/prote
 
 interface Situation extends Partial<SurvivalFacts> {
   readonly isCovered?: boolean;
+  readonly isStopping?: boolean;
   readonly hosts?: Record<string, Partial<GroupMember>>;
 }
 
 const reports = (fields: Partial<HostRecord>) => ({
-  record: { roomBytes: 100, ...fields } as HostRecord,
+  record: fields as HostRecord,
 });
 
-/** The VM `v` of 10 bytes runs on `a`, of three voters. */
-function survival({ isCovered = false, hosts = {}, ...facts }: Situation): VmSurvival {
-  const log = { get: () => ({ owner: 'a' }), hostLeases: { covers: () => isCovered } };
+/** The VM `v` runs on `a`, of three voters. */
+function survival(situation: Situation): VmSurvival {
+  const { isCovered = false, isStopping = false, hosts = {}, ...facts } = situation;
+  const log = {
+    get: () => ({ owner: 'a', epoch: 1 }),
+    hostLeases: { covers: () => isCovered },
+    wantedVmStates: { runEndByVm: new Map(isStopping ? [['v', { ending: 'stopped', epoch: 1 }]] : []) },
+  };
   const alive = { vote: 'yes', address: null, connected: true, health: 'alive', vms: [] } as const;
   const [result] = survivalOf(['v'], {
     log: () => log as unknown as OwnershipMachine,
@@ -25,7 +31,7 @@ function survival({ isCovered = false, hosts = {}, ...facts }: Situation): VmSur
     isProtectionWanted: () => isCovered,
     protectionObstacleOf: () => null,
     hostBoundStateOf: () => ({ isDomain: true }),
-    memoryBytesOf: () => 10,
+    rehearsalOf: (vm) => ({ vm }),
     countdownMsOf: () => null,
     ...facts,
   });
@@ -47,18 +53,19 @@ test('a VM survives by its lease, or if another live host can fence its own', ()
   assert.equal(survival({ hosts: { b: fencer }, hostBoundStateOf }).by, null);
 });
 
-test('it does not survive without a quorum, or without a host that has room', () => {
-  const riskWith = (hosts: Record<string, Partial<GroupMember>>): string => {
-    const { wouldSurvive, risk } = survival({ isCovered: true, hosts });
+test('it does not survive without a quorum, without a host that would run it, or during a stop', () => {
+  const outlook = (situation: Situation): string => {
+    const { wouldSurvive, risk, riskCause, summary } = survival({ isCovered: true, ...situation });
     assert.equal(wouldSurvive, risk === null);
-    return risk ?? 'none';
+    return `${summary}: ${riskCause}: ${risk}`;
   };
-  const full = reports({ roomBytes: 9 });
-  assert.match(riskWith({ c: { connected: false } }), /no quorum without a/);
-  assert.match(riskWith({ b: full, c: { isWitness: true } }), /enough free memory/);
-  assert.match(riskWith({ b: { isDrained: true }, c: { isWitness: true } }), /takes VMs/);
-  assert.equal(riskWith({ b: full }), 'none');
-  assert.equal(riskWith({ a: { health: 'dead' } }), 'none');
+  const rehearsalOf = (vm: string) => ({ vm, reason: 'why', hint: 'Do this' });
+  assert.match(outlook({ hosts: { c: { connected: false } } }), /at risk: quorum: .* without a/);
+  assert.equal(outlook({ rehearsalOf }), 'by lease, at risk: noHost: why. Do this');
+  assert.match(outlook({ rehearsalOf, countdownMsOf: () => 900 }), /^in 1 s, at risk/);
+  assert.match(outlook({ isStopping: true }), /^no: stopping: .*vm stop v --force/);
+  assert.equal(outlook({ hosts: { a: { health: 'dead' } } }), 'by lease: null: null');
+  assert.equal(outlook({ rehearsalOf: () => null }), 'by lease, unchecked: null: null');
 });
 
 test('wanted protection that is not in effect names its obstacle, or the failure of the guard', () => {

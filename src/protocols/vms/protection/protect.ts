@@ -11,12 +11,12 @@ import {
 } from '../procedure.ts';
 import { cannotProtectError } from './obstacles.ts';
 
-type Phase = 'catchingUp' | 'admitting' | 'writing';
+type Phase = 'catchingUp' | 'rehearsing' | 'writing';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
-  catchingUp: ['admitting', 'writing', 'ended'],
-  admitting: ['admitting', 'writing', 'ended'],
+  catchingUp: ['rehearsing', 'writing', 'ended'],
+  rehearsing: ['writing', 'ended'],
   writing: ['catchingUp', 'ended'],
   ended: [],
 };
@@ -25,9 +25,6 @@ const CONFLICTS_MAX = 3;
 
 export class SetProtection extends Procedure<Phase, void> {
   readonly #isWanted: boolean;
-  /** The first is being asked whether it could start the VM. */
-  #targetHosts: string[] = [];
-  #firstRefusal: DwcpError | null = null;
   #conflicts = 0;
 
   constructor(vm: string, isWanted: boolean, knowledge: HostKnowledge) {
@@ -47,7 +44,7 @@ export class SetProtection extends Procedure<Phase, void> {
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
         return this.#isWanted ? this.#checkObstacles() : this.#write();
-      case 'admitting':
+      case 'rehearsing':
         return input.type === 'refused' ? this.#onRefused(input.error) : this.#write();
       case 'writing':
         return this.succeed();
@@ -56,31 +53,20 @@ export class SetProtection extends Procedure<Phase, void> {
 
   #checkObstacles(): VmEffects<void> {
     const { vm } = this;
-    const { self, log, isDefined, isLinkUpTo, protectionObstacleOf } = this.knowledge;
+    const { log, isDefined, protectionObstacleOf } = this.knowledge;
     const owner = log().get(vm)?.owner;
     if (owner === undefined && !isDefined(vm)) return this.fail(undefinedVmError(vm));
     const obstacle = protectionObstacleOf(vm);
     if (obstacle?.nvramNeighbor) return this.#write();
     if (obstacle !== null) return this.fail(cannotProtectError(vm, obstacle));
-    this.#targetHosts = log()
-      .hosts.list()
-      .map(({ host }) => host)
-      .filter((host) => host !== owner && (host === self || isLinkUpTo(host)));
-    return this.#askNextHost();
+    return this.enter('rehearsing', { type: 'rehearse' });
   }
 
-  /** Only another host can tell whether it has the VM's networks, mounts and devices. */
-  #askNextHost(): VmEffects<void> {
-    const [host] = this.#targetHosts;
-    if (host !== undefined) return this.enter('admitting', { type: 'admit', host });
-    return this.#firstRefusal === null ? this.#write() : this.fail(this.#firstRefusal);
-  }
-
+  /** Room and rules are a matter of all VMs together. The column FAILOVER reports them. */
   #onRefused({ code, message, hint }: DwcpError): VmEffects<void> {
-    const host = this.#targetHosts.shift();
-    const what = `"${this.vm}" cannot be protected: no other host could start it. On ${host}: ${message}`;
-    this.#firstRefusal ??= new DwcpError(code, what, hint === null ? {} : { hint });
-    return this.#askNextHost();
+    if (code === 'ERR_DWCP_PLACEMENT') return this.#write();
+    const what = `"${this.vm}" cannot be protected: no other host could start it. ${message}`;
+    return this.fail(new DwcpError(code, what, hint === null ? {} : { hint }));
   }
 
   #write(): VmEffects<void> {

@@ -1,18 +1,34 @@
-/** Whether a VM would run again if its host died now, as far as any host can tell. */
+/**
+ * Whether a VM would run again if its host died now. Where it would run is the answer of a rehearsal
+ * of that failover (`../rehearsal/`). This adds what would prove the host dead, and the quorum.
+ */
 
 import type { GroupMember } from '../../../ports/group/group.ts';
 import type { VmSurvival } from '../../../ports/vms.ts';
+import { shell } from '../../../util/shell.ts';
 import { canAnyFence } from '../fence-coverage.ts';
 import type { HostKnowledge } from '../procedure.ts';
+import { isStopping } from '../restart/wanted.ts';
 import type { HostBoundState, ProtectionObstacle } from './obstacles.ts';
+
+export interface RehearsedVm {
+  readonly vm: string;
+  /** Why no host would run it. Absent if one would. */
+  readonly reason?: string | undefined;
+  readonly hint?: string | undefined;
+}
 
 export interface SurvivalFacts
   extends Pick<HostKnowledge, 'log' | 'isProtectionWanted' | 'protectionObstacleOf'> {
   readonly members: readonly GroupMember[];
   readonly hostBoundStateOf: (vm: string) => HostBoundState | null;
-  readonly memoryBytesOf: (vm: string) => number;
+  readonly rehearsalOf: (vm: string) => RehearsedVm | null;
   readonly countdownMsOf: (vm: string) => number | null;
 }
+
+type Risk = Pick<VmSurvival, 'risk' | 'riskCause'>;
+
+const NO_RISK: Risk = { risk: null, riskCause: null };
 
 export function survivalOf(vms: readonly string[], facts: SurvivalFacts): readonly VmSurvival[] {
   const hosts = new Hosts(facts.members);
@@ -22,15 +38,17 @@ export function survivalOf(vms: readonly string[], facts: SurvivalFacts): readon
     const isProtectionWanted = facts.isProtectionWanted(vm);
     const isUncovered = isProtectionWanted && by !== 'lease';
     const obstacle = isUncovered ? facts.protectionObstacleOf(vm) : null;
-    const risk = owner && by && hosts.riskWithout(owner, facts.memoryBytesOf(vm));
+    const { risk, riskCause } = owner && by ? riskOf(vm, owner, hosts, facts) : NO_RISK;
     const survival = {
       vm,
-      wouldSurvive: by !== null && !risk,
+      wouldSurvive: by !== null && risk === null,
       by,
       isProtectionWanted,
       obstacle: isUncovered ? whyNotCovered(obstacle, owner) : null,
       isCoverageDue: isUncovered && obstacle === null && owner !== undefined,
-      risk: risk ?? null,
+      risk,
+      riskCause,
+      isCheckDue: by !== null && risk === null && facts.rehearsalOf(vm) === null,
       watchdog: (by === 'lease' && owner?.record?.watchdog) || null,
       countdownMs: facts.countdownMsOf(vm),
     };
@@ -39,12 +57,26 @@ export function survivalOf(vms: readonly string[], facts: SurvivalFacts): readon
 }
 
 function summarize(survival: Omit<VmSurvival, 'summary'>): string {
-  const { by, isProtectionWanted, obstacle, risk, countdownMs } = survival;
+  const { by, isProtectionWanted, obstacle, risk, riskCause, isCheckDue, countdownMs } = survival;
+  if (riskCause === 'stopping') return 'no';
+  const atRisk = risk === null ? '' : ', at risk';
   if (countdownMs !== null)
-    return countdownMs > 0 ? `in ${Math.ceil(countdownMs / 1000)} s` : 'due';
-  if (by !== null) return `by ${by}${risk === null ? '' : ', at risk'}`;
+    return `${countdownMs > 0 ? `in ${Math.ceil(countdownMs / 1000)} s` : 'due'}${atRisk}`;
+  if (by !== null) return `by ${by}${isCheckDue ? ', unchecked' : atRisk}`;
   if (!isProtectionWanted) return 'no';
   return obstacle === null ? 'once it runs' : 'not yet';
+}
+
+function riskOf(vm: string, owner: GroupMember, hosts: Hosts, facts: SurvivalFacts): Risk {
+  if (isStopping(vm, facts)) {
+    const risk = `it was asked to stop. If its guest does not shut down, run "${shell`dwcp vm stop ${vm} --force`}", and start it again if it should run`;
+    return { risk, riskCause: 'stopping' };
+  }
+  if (!hosts.haveQuorumWithout(owner))
+    return { risk: `the cluster would have no quorum without ${owner.host}`, riskCause: 'quorum' };
+  const { reason, hint } = facts.rehearsalOf(vm) ?? {};
+  if (reason === undefined) return NO_RISK;
+  return { risk: hint === undefined ? reason : `${reason}. ${hint}`, riskCause: 'noHost' };
 }
 
 function meansOfFailover(
@@ -79,8 +111,6 @@ class Hosts {
   readonly #byName: ReadonlyMap<string, GroupMember>;
   readonly #voterCount: number;
   readonly #liveVoters: ReadonlySet<GroupMember>;
-  /** Those that take VMs, with the most free memory first. */
-  readonly #targets: readonly GroupMember[];
 
   constructor(members: readonly GroupMember[]) {
     const live = members.filter(
@@ -90,9 +120,6 @@ class Hosts {
     this.#byName = new Map(members.map((member) => [member.host, member]));
     this.#voterCount = members.filter(({ vote }) => vote === 'yes').length;
     this.#liveVoters = new Set(live.filter(({ vote }) => vote === 'yes'));
-    this.#targets = live
-      .filter(({ isDrained, isWitness }) => !isDrained && !isWitness)
-      .sort((a, b) => freeBytesOf(b) - freeBytesOf(a));
   }
 
   get(host: string | undefined): GroupMember | undefined {
@@ -105,19 +132,7 @@ class Hosts {
     return can;
   }
 
-  riskWithout(owner: GroupMember, memoryBytes: number): string | null {
-    const remainingVoters = this.#liveVoters.size - Number(this.#liveVoters.has(owner));
-    if (remainingVoters <= this.#voterCount / 2)
-      return `the cluster would have no quorum without ${owner.host}`;
-    const target = this.#targets.find((each) => each !== owner);
-    if (target === undefined) return `no host besides ${owner.host} takes VMs`;
-    return freeBytesOf(target) < memoryBytes
-      ? `no host besides ${owner.host} has enough free memory`
-      : null;
+  haveQuorumWithout(owner: GroupMember): boolean {
+    return this.#liveVoters.size - Number(this.#liveVoters.has(owner)) > this.#voterCount / 2;
   }
-}
-
-/** A host whose report has not arrived yet gets the benefit of the doubt. */
-function freeBytesOf({ record }: GroupMember): number {
-  return record?.roomBytes ?? Number.MAX_SAFE_INTEGER;
 }

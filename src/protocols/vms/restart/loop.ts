@@ -8,6 +8,7 @@ import type { RunEnd } from '../../../ports/ownership/wanted.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import type { HostKnowledge } from '../procedure.ts';
+import { urgencyOf } from '../urgency.ts';
 import { endedVms, isRestartWanted, lastRunEnd, mayRestartElsewhere } from './wanted.ts';
 
 export interface AttemptResult {
@@ -47,6 +48,8 @@ interface RestartAttempts {
   backoffUs: number;
   /** The hosts that could not boot the VM in this round. */
   failedHosts: readonly string[];
+  /** It waits until the other VMs that are due have had theirs. */
+  hasHadTurn: boolean;
 }
 
 type Phase = 'discoveringPeers' | 'idle' | 'trying';
@@ -148,7 +151,13 @@ export class RestartLoop {
     }
     const dueUs =
       nowUs + (recentCrashCount === 0 ? 0 : INITIAL_BACKOFF_US * 2 ** (recentCrashCount - 1));
-    this.#attemptsByVm.set(vm, { end, dueUs, backoffUs: INITIAL_BACKOFF_US, failedHosts: [] });
+    this.#attemptsByVm.set(vm, {
+      end,
+      dueUs,
+      backoffUs: INITIAL_BACKOFF_US,
+      failedHosts: [],
+      hasHadTurn: false,
+    });
     return [];
   }
 
@@ -162,15 +171,9 @@ export class RestartLoop {
   #restartNextDueVm(nowUs: number): readonly LoopEffect[] {
     const knowledge = this.#knowledge;
     if (!this.#phases.is('idle') || knowledge.isShuttingDown()) return [];
-    // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
-    const [first] = [...this.#attemptsByVm]
-      .filter(
-        ([vm, { dueUs }]) =>
-          dueUs <= nowUs && !knowledge.isStartingOrAdopting(vm) && !this.#slowStartingVms.has(vm),
-      )
-      .sort(([, a], [, b]) => a.dueUs - b.dueUs);
-    if (first === undefined) return [];
-    const [vm, { end, failedHosts }] = first;
+    const next = this.#takeNextTurn(nowUs);
+    if (next === undefined) return [];
+    const [vm, { end, failedHosts }] = next;
     this.#phases.enter('trying');
     this.#currentVm = vm;
     const shouldRestartHere =
@@ -181,6 +184,25 @@ export class RestartLoop {
         ? { type: 'restartHere', vm }
         : { type: 'restartElsewhere', vm, failedHosts },
     ];
+  }
+
+  /** Urgent VMs go first, but only once in a round, or their slow failures could starve the others. */
+  #takeNextTurn(nowUs: number): readonly [string, RestartAttempts] | undefined {
+    const knowledge = this.#knowledge;
+    const due = [...this.#attemptsByVm].filter(
+      ([vm, { dueUs }]) =>
+        dueUs <= nowUs && !knowledge.isStartingOrAdopting(vm) && !this.#slowStartingVms.has(vm),
+    );
+    if (due.every(([, { hasHadTurn }]) => hasHadTurn))
+      for (const attempts of this.#attemptsByVm.values()) attempts.hasHadTurn = false;
+    const [next] = due
+      .filter(([, { hasHadTurn }]) => !hasHadTurn)
+      .sort(
+        ([vmA, a], [vmB, b]) =>
+          urgencyOf(vmB, knowledge) - urgencyOf(vmA, knowledge) || a.dueUs - b.dueUs,
+      );
+    if (next !== undefined) next[1].hasHadTurn = true;
+    return next;
   }
 
   #skipSlowVm(vm: string): void {
