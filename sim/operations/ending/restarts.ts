@@ -1,6 +1,6 @@
 /** What the cluster owes to VMs that should run, before any operator helps. */
 import { CRASHES_PER_WINDOW_MAX } from '../../../src/protocols/vms/restart/loop.ts';
-import { vmsAwaitingRestart } from '../../../src/protocols/vms/restart/wanted.ts';
+import { vmsAwaitingRestart } from '../../../src/protocols/vms/restart/waiting.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

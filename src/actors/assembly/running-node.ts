@@ -44,11 +44,11 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import { refuseIfProtectionIsLost } from '../../protocols/vms/protection/cluster-changes.ts';
+import { vmsAwaitingRestart } from '../../protocols/vms/restart/waiting.ts';
 import {
   mayStartByItself,
   mayStillRun,
   unfinishedStopWarnings,
-  vmsAwaitingRestart,
 } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import {

@@ -23,6 +23,7 @@ export interface ProcedureDependencies {
   ) => void;
   readonly onLogChange: (listener: (vm: string) => void) => void;
   readonly audit: (vm: string, message: string) => void;
+  readonly publishStartBlocker: (vm: string, obstacle: string) => void;
 }
 
 /** A running VM operation: its state machine, and the callback that gets its result. */
@@ -112,6 +113,9 @@ class ProcedureActor {
           break;
         case 'audit':
           context.effect(() => this.#dependencies.audit(vm, effect.message));
+          break;
+        case 'publishObstacle':
+          context.effect(() => this.#dependencies.publishStartBlocker(vm, effect.obstacle));
           break;
         case 'wait':
         case 'watchLog': {

@@ -4,6 +4,7 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { RunReportCommand } from '../../ports/ownership/history.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import { isRunEndCurrent } from '../../protocols/ownership/wanted.ts';
+import { startObstacleText } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../protocols/vms/procedure.ts';
 import {
   type AttemptResult,
@@ -182,7 +183,7 @@ class RestartActor {
         return context.effect(() => {
           const { message, hint } = effect.error;
           warn({ vm, hint }, `its restart failed and will be retried: ${message}`);
-          publishStartBlocker(vm, message);
+          publishStartBlocker(vm, startObstacleText(effect.error));
           events.report({ kind: 'start', result: 'failed', via: 'restart', vm, detail: message });
         });
     }

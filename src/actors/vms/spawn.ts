@@ -150,8 +150,10 @@ export class VmSubsystem {
     );
     this.#discovery = new DomainDiscovery(this.knowledge);
     this.listings = new VmDefinitionReader(dependencies, this.#definitions, this.domains);
+    const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#procedures = host.spawn(
       vmProcedureActor({
+        publishStartBlocker,
         perform: (...args) => this.#perform(...args),
         onLogChange: (listener) => ownership.onChange(listener),
         audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
@@ -172,7 +174,6 @@ export class VmSubsystem {
     });
     this.migrationCalls = new MigrationCalls(dependencies, this.knowledge);
     this.startChecks = new HostStartChecks(dependencies, this.#definitions, this);
-    const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
       leaseExpiry,

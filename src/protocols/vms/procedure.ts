@@ -299,6 +299,8 @@ const DEFINITION_WRITES: readonly VmAction['type'][] = [
 export type VmEffect<Result> =
   | VmAction
   | { readonly type: 'audit'; readonly message: string }
+  /** Tells every host's status why the VM has not started. It is not answered. */
+  | { readonly type: 'publishObstacle'; readonly obstacle: string }
   | { readonly type: 'finish'; readonly outcome: Outcome<Result> };
 
 export type AdmitAnswer =

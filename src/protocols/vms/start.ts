@@ -2,7 +2,7 @@
 
 import type { VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
-import type { Outcome } from '../../util/errors.ts';
+import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type CandidateHost, HostSearch } from './admission.ts';
 import { restartNoLongerWantedError, stoppedDuringStartRefusal } from './boot.ts';
@@ -13,7 +13,11 @@ import {
   withOwnChoices,
   withoutUnregisteredStarts,
 } from './concurrent-starts.ts';
-import { LOCAL_LOG_APPLY_TIMEOUT_MS, logConfirmationTimeoutError } from './errors.ts';
+import {
+  LOCAL_LOG_APPLY_TIMEOUT_MS,
+  logConfirmationTimeoutError,
+  startObstacleText,
+} from './errors.ts';
 import type { BootConsent } from './lost-state.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
 import {
@@ -25,7 +29,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
-import { isRestartWanted, wouldStopChangeState } from './restart/wanted.ts';
+import { isOffAfterClaim, isRestartWanted, wouldStopChangeState } from './restart/wanted.ts';
 
 type Phase =
   | 'catchingUp'
@@ -72,6 +76,7 @@ export class Start extends Procedure<Phase, VmPlace> {
   #isChoiceFree = false;
   /** As in `BootAction`. The next host cannot tell that a stop came while an earlier one prepared. */
   #isCancellableByStop = false;
+  #wasOffAfterClaim = false;
 
   /** `failedHosts` makes it a restart, which avoids the hosts that could not boot the VM. */
   constructor(
@@ -96,6 +101,12 @@ export class Start extends Procedure<Phase, VmPlace> {
     );
   }
 
+  /** Nothing tries again to start a claimed VM, so every host's status has to say why it is off. */
+  protected override fail(error: DwcpError): VmEffects<VmPlace> {
+    if (!this.#wasOffAfterClaim) return super.fail(error);
+    return [{ type: 'publishObstacle', obstacle: startObstacleText(error) }, ...super.fail(error)];
+  }
+
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
     const { vm, knowledge } = this;
     const host = this.#candidateHost;
@@ -106,6 +117,7 @@ export class Start extends Procedure<Phase, VmPlace> {
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
         this.#isCancellableByStop ||= wouldStopChangeState(vm, knowledge);
+        this.#wasOffAfterClaim ||= isOffAfterClaim(vm, knowledge);
         const needs = knowledge.needsOf(vm);
         if (!needs.ok) return this.fail(needs.error);
         const isAutomaticStart = this.#failedHosts !== undefined;
@@ -137,7 +149,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     if (!needs.ok) return this.fail(needs.error);
     const owner = knowledge.log().get(vm)?.owner ?? null;
     const refusal = secondCopyRefusal(vm, owner, cluster);
-    if (refusal !== null) return this.fail(refusal);
+    if (refusal !== null) return this.fail(withFailoverObstacle(refusal, vm, knowledge));
     const { facts, diskHost, home } = needs.value;
     if (home && !this.#hasSyncedDefinition && findHostFacts(cluster, home) !== undefined) {
       // A `virsh edit` of a moment ago must count.
@@ -199,4 +211,15 @@ export class Start extends Procedure<Phase, VmPlace> {
   #isStartInLocalLog(): boolean {
     return this.knowledge.log().get(this.vm)?.owner === this.#candidateHost;
   }
+}
+
+/** The refusal advises a claim, after which a start would meet the same obstacle as the failover. */
+function withFailoverObstacle(refusal: DwcpError, vm: string, knowledge: HostKnowledge): DwcpError {
+  const log = knowledge.log();
+  const obstacle = log.wantedVmStates.startObstacleByVm.get(vm);
+  const isOwnerDead = knowledge.deadHosts().includes(log.get(vm)?.owner ?? '');
+  if (obstacle === undefined || !isOwnerDead || !knowledge.canFailOver(vm)) return refusal;
+  return new DwcpError(refusal.code, `${refusal.message}, and its failover waits: ${obstacle}`, {
+    hint: `It fails over by itself once that is fixed. If only the proof that its host is off is missing: ${refusal.hint}`,
+  });
 }

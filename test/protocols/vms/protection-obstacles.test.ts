@@ -4,9 +4,9 @@ import { hostBoundStateOf } from '../../../src/actors/vms/host-bound-state.ts';
 import type { StoredSpec } from '../../../src/ports/vms.ts';
 import { FORMAT_5, LATEST_FORMAT } from '../../../src/protocols/ownership/formats.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { protectionObstacle } from '../../../src/protocols/vms/protection/obstacles.ts';
 import { SetProtection } from '../../../src/protocols/vms/protection/protect.ts';
-import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError, type ErrorCode } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps } from './scene.ts';
 
@@ -75,8 +75,14 @@ test('a VM is protected only if another host could start it', () => {
   const spec = { kind: 'memory', memoryBytes: 1, dirtyBytesPerSec: 0 } as const;
   const protect = () => new SetProtection('v', true, { ...scene.known, specOf: () => spec });
   const outcomeAfter = (answer: VmInput) => steps(protect(), BEGIN, DONE, answer).slice(1);
-  const refused = (code: ErrorCode): VmInput => ({ type: 'refused', error: new DwcpError(code, '') });
-  assert.deepEqual(outcomeAfter(refused('ERR_DWCP_NOT_MOUNTED')), ['rehearse', 'ERR_DWCP_NOT_MOUNTED']);
+  const refused = (code: ErrorCode): VmInput => ({
+    type: 'refused',
+    error: new DwcpError(code, ''),
+  });
+  assert.deepEqual(outcomeAfter(refused('ERR_DWCP_NOT_MOUNTED')), [
+    'rehearse',
+    'ERR_DWCP_NOT_MOUNTED',
+  ]);
   assert.deepEqual(outcomeAfter(refused('ERR_DWCP_PLACEMENT')), ['rehearse', 'putProtection']);
   assert.deepEqual(outcomeAfter(DONE), ['rehearse', 'putProtection']);
 });

@@ -11,10 +11,10 @@ import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import { embedderRefusalError } from '../../../src/protocols/vms/preparation.ts';
 import { type LoopInput, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
+import { vmsAwaitingRestart } from '../../../src/protocols/vms/restart/waiting.ts';
 import {
   isRestartWanted,
   unfinishedStopWarnings,
-  vmsAwaitingRestart,
 } from '../../../src/protocols/vms/restart/wanted.ts';
 import { procedureFor } from '../../../src/protocols/vms/serve.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';

@@ -22,7 +22,9 @@ function survival(situation: Situation): VmSurvival {
   const log = {
     get: () => ({ owner: 'a', epoch: 1 }),
     hostLeases: { covers: () => isCovered },
-    wantedVmStates: { runEndByVm: new Map(isStopping ? [['v', { ending: 'stopped', epoch: 1 }]] : []) },
+    wantedVmStates: {
+      runEndByVm: new Map(isStopping ? [['v', { ending: 'stopped', epoch: 1 }]] : []),
+    },
   };
   const alive = { vote: 'yes', address: null, connected: true, health: 'alive', vms: [] } as const;
   const [result] = survivalOf(['v'], {

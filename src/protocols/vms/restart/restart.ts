@@ -41,7 +41,8 @@ export class Restart extends Procedure<Phase, void> {
       case 'catchingUp':
         if (moreUrgentWaitingVms(vm, knowledge).length === 0) return this.#boot();
         return this.enter('surveying', {
-          type: 'survey', isAutomaticStart: true,
+          type: 'survey',
+          isAutomaticStart: true,
           neededHost: knowledge.self,
         });
       case 'surveying': {

@@ -1,8 +1,6 @@
 /** Which VMs should run and do not, and which of those dwcp may start by itself. */
 
-import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
-import type { WaitingVm } from '../../../ports/vms.ts';
 import { shell } from '../../../util/shell.ts';
 import { isFailoverOperator } from '../../ownership/host-leases.ts';
 import { isEpochFromRecovery } from '../../ownership/recovery-record.ts';
@@ -10,15 +8,11 @@ import { isRunEndCurrent, supersedesRunEnd } from '../../ownership/wanted.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */
-const RESTARTABLE_ENDINGS: ReadonlySet<RunEnding> = new Set(['fenced', 'hostDown', 'crashed']);
-
-const PHRASE_BY_ENDING: Readonly<Partial<Record<RunEnding, string>>> = {
-  fenced: 'it is failing over to',
-  hostDown: 'it went down with',
-  unexplained: 'it shut down or crashed on',
-  crashed: 'it crashed on',
-  crashLoop: 'it keeps crashing on',
-};
+export const RESTARTABLE_ENDINGS: ReadonlySet<RunEnding> = new Set([
+  'fenced',
+  'hostDown',
+  'crashed',
+]);
 
 /** How the VM's last run ended. Null if it has run since. */
 export function lastRunEnd(vm: string, { log, unloggedRunEnds }: HostKnowledge): RunEnd | null {
@@ -85,7 +79,11 @@ export function mayStartByItself(vm: string, knowledge: HostKnowledge): boolean 
 }
 
 /** A domain that was saved when its host went down was only interrupted, so it needs no autostart. */
-function isRestartedByLastHost(vm: string, { ending }: RunEnd, knowledge: HostKnowledge): boolean {
+export function isRestartedByLastHost(
+  vm: string,
+  { ending }: RunEnd,
+  knowledge: HostKnowledge,
+): boolean {
   const isSaved = knowledge.domains.get(vm)?.spec.isSaved === true;
   return knowledge.hasAutostart(vm) || (ending === 'hostDown' && isSaved);
 }
@@ -101,68 +99,27 @@ export function mayRestartElsewhere(vm: string, knowledge: HostKnowledge): boole
   );
 }
 
+/**
+ * Whether an operator has taken the VM from a dead host, and has neither started nor stopped it since.
+ * A start that fails may leave it without an owner. The obstacle that it logs then is the only trace.
+ */
+export function isOffAfterClaim(vm: string, knowledge: HostKnowledge): boolean {
+  const log = knowledge.log();
+  const { ranEpoch = 0, lastEpoch = 0 } = log.histories.get(vm) ?? {};
+  if (ranEpoch >= lastEpoch || lastRunEnd(vm, knowledge) !== null) return false;
+  const entry = log.get(vm);
+  if (entry?.by.type === 'claimed')
+    return !isFailoverOperator(entry.by.operator) && !isEpochFromRecovery(entry);
+  return entry?.by.type !== 'migrated' && log.wantedVmStates.startObstacleByVm.has(vm);
+}
+
 /** Whether the VM has ended, but `dwcp vm stop` would still change its wanted state. */
 export function wouldStopChangeState(vm: string, knowledge: HostKnowledge): boolean {
+  if (isOffAfterClaim(vm, knowledge)) return knowledge.isDefined(vm);
   const ending = lastRunEnd(vm, knowledge)?.ending ?? 'stopped';
   return ending === 'shutDown'
     ? knowledge.hasAutostart(vm)
     : ending !== 'stopped' && knowledge.isDefined(vm);
-}
-
-/**
- * `localFailureByVm` are why this host's restarts failed, which the log has later and shortened.
- */
-export function vmsAwaitingRestart(
-  knowledge: HostKnowledge,
-  localFailureByVm: ReadonlyMap<string, Error>,
-): readonly WaitingVm[] {
-  const log = knowledge.log();
-  const deadHosts = new Set(knowledge.deadHosts());
-  const vms = new Set([...endedVms(knowledge), ...log.list().map(({ vm }) => vm)]);
-  return [...vms].sort().flatMap((vm) => {
-    if (!knowledge.isDefined(vm) || knowledge.hasProcess(vm)) return [];
-    const obstacle =
-      localFailureByVm.get(vm)?.message ?? log.wantedVmStates.startObstacleByVm.get(vm) ?? null;
-    const waitsFor = describeWhyOff(vm, obstacle, deadHosts, knowledge);
-    return waitsFor === null ? [] : { vm, waitsFor };
-  });
-}
-
-function describeWhyOff(
-  vm: string,
-  obstacle: string | null,
-  deadHosts: ReadonlySet<string>,
-  knowledge: HostKnowledge,
-): string | null {
-  const entry = knowledge.log().get(vm);
-  const end = lastRunEnd(vm, knowledge);
-  const start = shell`dwcp vm start ${vm}`;
-  if (end?.ending === 'stopped') return null;
-  if (obstacle !== null && (end !== null || deadHosts.has(entry?.owner ?? ''))) return obstacle;
-  if (end === null) return entry && describeWhyNeverRan(entry, knowledge);
-  const cause = PHRASE_BY_ENDING[end.ending];
-  if (cause === undefined) return null;
-  const willBeRestarted =
-    RESTARTABLE_ENDINGS.has(end.ending) &&
-    (isRestartedByLastHost(vm, end, knowledge) || knowledge.canFailOver(vm));
-  const next = willBeRestarted
-    ? 'a restart follows'
-    : `run "${start}", or "dwcp vm stop" to leave it off`;
-  return `${cause} ${end.host}; ${next}`;
-}
-
-/** For a VM that has changed its owner, and has not run since. */
-function describeWhyNeverRan(
-  { vm, owner, epoch, by }: VmOwnership,
-  knowledge: HostKnowledge,
-): string | null {
-  if ((knowledge.log().histories.get(vm)?.ranEpoch ?? epoch) >= epoch) return null;
-  if (by.type === 'claimed' && isFailoverOperator(by.operator))
-    return `its failover to ${owner} has not finished; if that lasts: ${shell`dwcp vm start ${vm}`}`;
-  // Only the destination can tell this from a switchover that is under way.
-  if (by.type === 'migrated' && owner === knowledge.self && !knowledge.isMigrating(vm))
-    return `it has no process on ${owner} after its migration; see whether ${by.from} has a frozen copy: dwcp vm list --all`;
-  return null;
 }
 
 /** Warns of each VM on this host whose guest has not obeyed `vm stop`. */
