@@ -136,6 +136,7 @@ export class CoreFixture extends LogFixture {
         effect === undefined ||
         effect.type === 'finish' ||
         effect.type === 'audit' ||
+        effect.type === 'publishObstacle' ||
         actions.length > 50
       ) {
         const steps = actions.map(({ type }) => type).join(' ');

@@ -44,6 +44,7 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import { refuseIfProtectionIsLost } from '../../protocols/vms/protection/cluster-changes.ts';
+import { undefinedVmWarnings } from '../../protocols/vms/protection/new-vms.ts';
 import { vmsAwaitingRestart } from '../../protocols/vms/restart/waiting.ts';
 import {
   mayStartByItself,
@@ -275,6 +276,7 @@ export class RunningNode implements DwcpNode {
       ...this.#node.settings.warnings(),
       ...vms.unmanagedDomains.warnings(),
       ...unfinishedStopWarnings(vms.knowledge),
+      ...undefinedVmWarnings(vms.knowledge),
       ...(this.#node.volumes?.warnings() ?? []),
       ...this.#dependencies.embedder.warnings(),
     ];

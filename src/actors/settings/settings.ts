@@ -12,6 +12,7 @@ import {
   shortestLeaseMs,
   validSettings,
 } from '../../protocols/settings/table.ts';
+import { protectionSettingRefusal } from '../../protocols/vms/protection/new-vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
@@ -117,7 +118,10 @@ export class ClusterSettings {
     if (key === 'failover.leaseMs' && value !== null && Number(value) < shortestLeaseMs(electionMs))
       return done(failed(leaseTooShortError(electionMs)));
     const nextValue = () => {
-      const refusal = value === null ? null : olderHostsRefusal(this.#dependencies.applied.machine);
+      if (value === null) return succeeded(null);
+      const { machine } = this.#dependencies.applied;
+      const refusalOf = key === 'failover.protect' ? protectionSettingRefusal : olderHostsRefusal;
+      const refusal = refusalOf(machine);
       return refusal === null ? succeeded(value) : failed(refusal);
     };
     this.#shelf.change(key, nextValue, done);

@@ -1,6 +1,7 @@
 /** Stores or deletes a VM's definition, and carries over what outlasts an edit. */
 
 import type { BackingFileFingerprint } from '../../ports/vms.ts';
+import type { SettingValues } from '../../protocols/settings/table.ts';
 import { type Completion, outcomeOf } from '../../util/errors.ts';
 import type { Shelf } from '../consensus/shelf.ts';
 import { type Definition, savedHistoryOf } from '../definitions/definition.ts';
@@ -31,7 +32,7 @@ export function putDefinition(
       }),
       ...(templates.length > 0 && { templates }),
       ...(autostart && { autostart }),
-      wantsProtection: definitions.get(vm)?.wantsProtection,
+      wantsProtection: protectionWishOf(vm, definitions, dependencies.view.settings()),
       ...(unconfirmedReason && !isNowConfirmed && { unconfirmed: unconfirmedReason }),
     };
     const facts = diskLocationFacts(dependencies);
@@ -44,4 +45,14 @@ export function putDefinition(
   const { fingerprintBackingFiles } = dependencies.ports;
   if (spec === null || fingerprintBackingFiles === undefined) put([]);
   else fingerprintBackingFiles(spec, (read) => (read.ok ? put(read.value) : done(read)));
+}
+
+/** A VM's first definition follows the cluster's setting, and each later one the one before it. */
+export function protectionWishOf(
+  vm: string,
+  definitions: Shelf<Definition>,
+  settings: SettingValues,
+): Definition['wantsProtection'] {
+  if (definitions.document(vm) !== undefined) return definitions.get(vm)?.wantsProtection;
+  return settings['failover.protect'] || undefined;
 }

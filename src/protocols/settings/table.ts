@@ -51,6 +51,12 @@ export const SETTINGS = {
     help: "How long a host's protected VMs may run without renewing their lease. At least five times group.electionMs, which also raises the default.",
     hostOption: null,
   }),
+  'failover.protect': row({
+    schema: flag,
+    default: false,
+    help: 'Whether each VM is protected when it is first defined or adopted. For the VMs that exist already, run "dwcp vm protect --all".',
+    hostOption: null,
+  }),
   'fencing.afterMs': row({
     schema: integerInRange({ min: 0, max: DAY_MS }),
     default: NO_FENCING.afterMs,

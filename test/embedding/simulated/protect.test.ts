@@ -66,3 +66,23 @@ test('protection is not dropped silently by a change of the cluster, or of the d
     },
     { hosts: 3 },
   ));
+
+test('a setting protects new VMs, names those that it cannot, and leaves an unprotected one alone', () =>
+  runToEnd(
+    async (node) => {
+      const wanted = (): boolean[] =>
+        node.vms.survival(['old', 'new']).map((each) => each.isProtectionWanted);
+      await node.vms.define('old', SPEC);
+      await node.settings.set('failover.protect', true);
+      for (const vm of ['old', 'new']) await node.vms.define(vm, SPEC);
+      assert.deepEqual(wanted(), [false, true]);
+      await node.vms.unprotect('new');
+      await node.vms.define('new', SPEC, { autostart: true });
+      assert.deepEqual(wanted(), [false, false]);
+      const args = ['-m', '16', '-cdrom', '/root/a.iso'];
+      await node.vms.define('disc', { kind: 'qemu', args, sharedDisks: [], localDisks: [] });
+      assert.match(node.vms.survival(['disc'])[0]?.obstacle ?? '', /a.iso is local/);
+      assert.match(healthOf(node).warnings.join(), /x cannot be protected: it has no definition/);
+    },
+    { hosts: 3, guests: { 'host-0': ['x'] } },
+  ));

@@ -25,7 +25,7 @@ function play(
     hostOptions: (host) => ({
       placement: { memoryBytes: (room[Number(host.at(-1))] ?? 0) * VM_BYTES + 1 },
     }),
-    fencing: { command: ['off'], afterMs },
+    fencing: { command: ['off', '@HOST@'], afterMs },
     timing: { chaosUs: 1, progressUs: 200_000_000 },
     setUp: (each) => {
       cluster = each;

@@ -47,6 +47,7 @@ import {
   requiredStateOf,
 } from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
+import { protectionWishOf } from '../put-definition.ts';
 import { UnmanagedDomainDocuments } from './documents.ts';
 import { HookUuidList } from './hook-list.ts';
 
@@ -346,13 +347,13 @@ export class HostDomains {
   #putDefinition(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
     const accepted = outcomeOf(() => validateDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
-    const { definitions } = this.#dependencies;
-    const { unconfirmed, wantsProtection, savedHistory } = definitions.get(vm) ?? {};
+    const { definitions, view } = this.#dependencies;
+    const { unconfirmed, savedHistory } = definitions.get(vm) ?? {};
     const definition = {
       spec: accepted.value,
       images: null,
       unconfirmed,
-      wantsProtection,
+      wantsProtection: protectionWishOf(vm, definitions, view.settings()),
       // An operator's word on the disks overrules the backup.
       ...(spec.currentAt === undefined && { savedHistory }),
       ...(autostart && { autostart }),
