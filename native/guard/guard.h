@@ -1,11 +1,11 @@
 // The guard's list of VMs, and the rule that ties the watchdog to it: the watchdog is neither fed
 // nor opened while a VM is past its deadline, was not parked, and may still write.
 #pragma once
-#include <future>
 #include <list>
 #include <memory>
 #include <string>
 
+#include "guard/guarded_vm.h"
 #include "guard/message.h"
 #include "guard/watchdog.h"
 
@@ -16,33 +16,28 @@ class Guard {
   // Carries on with the list that an earlier guard has left at `list_path`.
   Guard(std::string list_path, std::unique_ptr<Watchdog> watchdog);
 
-  // Kills what is due, and feeds the watchdog if it may.
+  // Stops what is due, and feeds the watchdog if it may.
   void Enforce();
   // Throws with the reason and a hint.
   Message Answer(const Message& request);
-  // Disarms the watchdog and returns true, unless a VM still depends on it.
+  // Returns whether the guard may exit. If so it disarms the watchdog, unless writes are held back.
   bool TryRetire();
 
   // There is neither a VM nor an armed watchdog.
   bool is_idle() const { return entries_.empty() && device_.empty(); }
+  // The watchdog is starving.
+  bool IsOverdue() const;
 
  private:
-  struct Entry {
-    Vm vm;
-    // Valid from the kill until the writers have exited and are flushed.
-    std::future<void> stopping{};
-    // False once its agent has dropped it. It stays until it has stopped.
-    bool is_listed = true;
-  };
-
   void Watch(const std::string& agent, const std::vector<Vm>& vms);
   void Update(const std::string& agent, const std::vector<Vm>& vms);
   void Add(const std::string& agent, const std::vector<Vm>& vms);
-  bool EnforceOn(Entry& entry);
-  void DropUnlisted();
+  bool StepAll();
+  void Apply(bool has_changed);
   void Arm();
   void Disarm();
-  bool IsOverdue() const;
+  Endpoints Blocked() const;
+  uint64_t GraceMs() const;
   void Save() const;
   void TrySave() const;
 
@@ -50,7 +45,8 @@ class Guard {
   std::unique_ptr<Watchdog> watchdog_;
   // The device that is running, even if only an earlier guard has opened it.
   std::string device_;
-  std::list<Entry> entries_;
+  Blocks blocks_;
+  std::list<GuardedVm> entries_;
   uint64_t next_feed_us_ = 0;
 };
 

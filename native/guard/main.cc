@@ -22,15 +22,16 @@ namespace dwcp {
 namespace {
 
 constexpr int kTickMs = 100;
+// While the watchdog starves.
+constexpr int kHurriedTickMs = 20;
 
 // A guard that is late resets the host. That is safe, so a failure here is only logged.
 void ResistOverload() {
   const auto expect = [](bool has_worked, const std::string& what) {
     if (!has_worked) Log("cannot " + what + ": " + std::strerror(errno));
   };
-  // Of a thread's stack, only the used part is locked.
   expect(mlockall(MCL_CURRENT) == 0 && mlockall(MCL_FUTURE | MCL_ONFAULT) == 0, "lock memory");
-  // The threads that flush get an ordinary priority.
+  // The processes that flush get an ordinary priority.
   const sched_param highest{sched_get_priority_max(SCHED_RR)};
   expect(sched_setscheduler(0, SCHED_RR | SCHED_RESET_ON_FORK, &highest) == 0, "run in real time");
   std::ofstream score("/proc/self/oom_score_adj");
@@ -65,8 +66,7 @@ int OpenStopSignals() {
   const Descriptor lock(open(lock_path.c_str(), O_CREAT | O_CLOEXEC, 0600), lock_path.c_str());
   if (flock(lock.fd(), LOCK_EX | LOCK_NB) != 0) throw std::runtime_error("a guard has " + path);
 
-  // Never destroyed, because that would wait for the threads that flush.
-  Guard& guard = *new Guard(path + ".list", ChooseWatchdog());
+  Guard guard(path + ".list", ChooseWatchdog());
   bool is_stopping = false;
   bool has_living_agent = false;
   Server server(path, [&](const Message& request) {
@@ -80,7 +80,8 @@ int OpenStopSignals() {
     // guard before the watchdog fires. Otherwise it sees them to their deadlines.
     if (is_stopping && !server.has_client() && (guard.TryRetire() || has_living_agent)) break;
     pollfd awaited[] = {server.awaited(), {is_stopping ? -1 : signals.fd(), POLLIN, 0}};
-    poll(awaited, 2, guard.is_idle() && !server.has_client() ? -1 : kTickMs);
+    const int tick_ms = guard.IsOverdue() ? kHurriedTickMs : kTickMs;
+    poll(awaited, 2, guard.is_idle() && !server.has_client() ? -1 : tick_ms);
     is_stopping |= awaited[1].revents != 0;
     server.Step();
   }

@@ -24,13 +24,34 @@ bool TakeId(std::string_view& rest, ProcessId& id) {
   return TakeNumber(rest, id.pid) && id.pid > 1 && TakeNumber(rest, id.start_ticks);
 }
 
+// For a flag or an enumeration.
+template <typename Value>
+bool TakeUpTo(std::string_view& rest, Value& value, Value last) {
+  unsigned number = 0;
+  if (!TakeNumber(rest, number) || number > static_cast<unsigned>(last)) return false;
+  value = static_cast<Value>(number);
+  return true;
+}
+
 bool ParseVm(std::string_view rest, Vm& vm) {
-  unsigned parked = 0;
   if (!TakeId(rest, vm.id) || !TakeNumber(rest, vm.deadline_us)) return false;
-  if (!TakeNumber(rest, parked) || parked > 1) return false;
-  vm.is_parked = parked == 1;
+  if (!TakeUpTo(rest, vm.is_parked, true)) return false;
   vm.label = rest;
   return true;
+}
+
+bool ParseEndpoint(std::string_view rest, Endpoint& endpoint) {
+  endpoint.address = Take(rest, ' ');
+  return TakeNumber(rest, endpoint.port) && endpoint.port != 0 &&
+         TakeNumber(rest, endpoint.local_port);
+}
+
+bool ParseIdentity(std::string_view rest, File& file) {
+  const bool has_numbers = TakeNumber(rest, file.mount_id) && TakeNumber(rest, file.inode) &&
+                           TakeNumber(rest, file.file_system) && TakeNumber(rest, file.device) &&
+                           TakeNumber(rest, file.flags) && TakeUpTo(rest, file.is_locked, true);
+  file.type = rest;
+  return has_numbers;
 }
 
 bool ParseWriter(std::string_view rest, Writer& writer) {
@@ -39,6 +60,35 @@ bool ParseWriter(std::string_view rest, Writer& writer) {
     if (!TakeNumber(rest, writer.account.emplace_back())) return false;
   }
   return writer.account.size() >= 2;
+}
+
+bool ParseOfOutput(std::string_view type, std::string_view rest, Output& output) {
+  if (type == "identity") return !output.peer && ParseIdentity(rest, output.file);
+  if (type == "output") {
+    return TakeNumber(rest, output.fd) && TakeUpTo(rest, output.writes, Writes::kHeld);
+  }
+  Endpoint endpoint;
+  if (type != "blocked" || !ParseEndpoint(rest, endpoint)) return false;
+  output.blocked.insert(endpoint);
+  return true;
+}
+
+bool ParseOfWriter(std::string_view type, std::string_view rest, Writer& writer) {
+  if (type == "cgroup") {
+    writer.cgroup = rest;
+    return true;
+  }
+  if (type == "connection") {
+    return ParseEndpoint(rest, writer.outputs.emplace_back().peer.emplace());
+  }
+  if (type == "file") {
+    if (rest.empty()) return false;
+    std::string& path = writer.outputs.emplace_back().file.path = rest;
+    // Release 0.4.0 saved swtpm's directory in place of its lock.
+    if (path.back() == '/') path += kSwtpmLock;
+    return true;
+  }
+  return !writer.outputs.empty() && ParseOfOutput(type, rest, writer.outputs.back());
 }
 
 bool ParseRecord(std::string_view rest, Message& message) {
@@ -53,13 +103,45 @@ bool ParseRecord(std::string_view rest, Message& message) {
     vm.agent = rest;
     return true;
   }
-  if (type != "file" || rest.empty() || vm.writers.empty()) return false;
-  vm.writers.back().files.emplace(rest);
-  return true;
+  if (type == "stage") {
+    return TakeUpTo(rest, vm.stage, Stage::kKilled) && TakeNumber(rest, vm.stopped_at_us) &&
+           TakeUpTo(rest, vm.is_lost, true);
+  }
+  return !vm.writers.empty() && ParseOfWriter(type, rest, vm.writers.back());
 }
 
-std::string TextOf(const ProcessId& id) {
-  return std::to_string(id.pid) + ' ' + std::to_string(id.start_ticks);
+// Each number comes after a space.
+template <typename... Numbers>
+std::string Words(Numbers... numbers) {
+  return ((' ' + std::to_string(+numbers)) + ...);
+}
+
+std::string TextOf(const Endpoint& endpoint) {
+  return endpoint.address + Words(endpoint.port, endpoint.local_port);
+}
+
+void Add(std::string& bytes, const std::string& record) { bytes.append(record).push_back('\0'); }
+
+void AddOutput(std::string& bytes, const Output& output) {
+  const File& file = output.file;
+  if (output.peer) {
+    Add(bytes, "connection " + TextOf(*output.peer));
+  } else {
+    const std::string numbers =
+        Words(file.mount_id, file.inode, file.file_system, file.device, file.flags, file.is_locked);
+    Add(bytes, "file " + file.path);
+    Add(bytes, "identity" + numbers + ' ' + file.type);
+  }
+  Add(bytes, "output" + Words(output.fd, static_cast<int>(output.writes)));
+  for (const Endpoint& endpoint : output.blocked) Add(bytes, "blocked " + TextOf(endpoint));
+}
+
+void AddWriter(std::string& bytes, const Writer& writer) {
+  std::string record = "process" + Words(writer.id.pid, writer.id.start_ticks);
+  for (const uint32_t id : writer.account) record += Words(id);
+  Add(bytes, record);
+  Add(bytes, "cgroup " + writer.cgroup);
+  for (const Output& output : writer.outputs) AddOutput(bytes, output);
 }
 
 }  // namespace
@@ -80,21 +162,16 @@ std::optional<Message> Parse(std::string_view bytes) {
 
 std::string Format(const Message& message) {
   std::string bytes;
-  const auto add = [&](const std::string& record) { bytes.append(record).push_back('\0'); };
-  add(message.verb + ' ' + message.text);
+  Add(bytes, message.verb + ' ' + message.text);
   for (const Vm& vm : message.vms) {
-    add("vm " + TextOf(vm.id) + ' ' + std::to_string(vm.deadline_us) +
-        (vm.is_parked ? " 1 " : " 0 ") + vm.label);
+    const std::string numbers = Words(vm.id.pid, vm.id.start_ticks, vm.deadline_us, vm.is_parked);
+    Add(bytes, "vm" + numbers + ' ' + vm.label);
     if (message.verb != "saved") continue;
-    add("agent " + vm.agent);
-    for (const Writer& writer : vm.writers) {
-      std::string record = "process " + TextOf(writer.id);
-      for (const uint32_t id : writer.account) record += ' ' + std::to_string(id);
-      add(record);
-      for (const std::string& file : writer.files) add("file " + file);
-    }
+    Add(bytes, "agent " + vm.agent);
+    Add(bytes, "stage" + Words(static_cast<int>(vm.stage), vm.stopped_at_us, vm.is_lost));
+    for (const Writer& writer : vm.writers) AddWriter(bytes, writer);
   }
-  add("end");
+  Add(bytes, "end");
   return bytes;
 }
 

@@ -32,7 +32,7 @@ const built = join(here, '../../build/guests');
  */
 const SOFT_ROCE = ['crc32_generic', 'ib_uverbs', 'rdma_ucm', 'rdma_rxe', 'veth', 'sch_netem'];
 const KVM_HOST = ['kvm_amd', 'tun', 'vhost_net', 'bridge', 'veth'];
-const NFS_HOST = ['nfsd', 'nfsv4', 'bridge', 'veth'];
+const NFS_HOST = ['nfsd', 'nfsv4', 'bridge', 'veth', 'xfrm_user'];
 const HOST_FILES = ['9p', '9pnet_virtio', 'overlay'];
 
 const GUESTS = {

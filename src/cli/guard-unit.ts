@@ -27,6 +27,8 @@ Restart=always
 RestartSec=250ms
 # If the agent is dead, the guard stays until the lease has expired.
 TimeoutStopSec=infinity
+# A flush that waits for dead storage cannot be killed, and must not hold up the next guard.
+KillMode=process
 SyslogIdentifier=dwcp-guard
 LimitNOFILE=65536
 TasksMax=infinity

@@ -1,0 +1,249 @@
+#include "guard/guarded_vm.h"
+
+#include <algorithm>
+#include <csignal>
+
+#include "guard/connections.h"
+#include "guard/files.h"
+#include "guard/freezer.h"
+#include "guard/process.h"
+#include "guard/system.h"
+
+namespace dwcp {
+namespace {
+
+// Of the watchdog's timeout, counted from the freeze. A block also stalls the host's other users of
+// that storage, and a kill loses the VM, so both come late.
+constexpr uint64_t kHoldAtPercent = 60;
+constexpr uint64_t kKillAtPercent = 80;
+// Of the grace period, counted from the deadline.
+constexpr uint64_t kSecondDeadlinePercent = 75;
+
+template <typename Items, typename Test>
+bool Any(const Items& items, Test test) {
+  return std::any_of(items.begin(), items.end(), test);
+}
+
+bool HasPassed(uint64_t from_us, uint64_t span_us, uint64_t percent) {
+  return NowUs() >= from_us + span_us * percent / 100;
+}
+
+}  // namespace
+
+GuardedVm::GuardedVm(Vm vm, const Blocks& blocks) : vm_(std::move(vm)), blocks_(blocks) {
+  if (vm_.stage != Stage::kLeased) StartProofs();
+}
+
+bool GuardedVm::Step(const Timing& timing) {
+  if (vm_.writers.empty()) return false;
+  // A stage may be over at once, and then the next one begins in the same step.
+  bool has_changed = vm_.stage == Stage::kLeased && StepLeased();
+  if (vm_.stage != Stage::kLeased) has_changed |= StepProofs(timing);
+  if (vm_.stage == Stage::kFrozen) has_changed |= StepFrozen(timing);
+  if (vm_.stage == Stage::kCondemned) has_changed |= StepCondemned();
+  if (vm_.stage == Stage::kKilled) has_changed |= StepKilled();
+  return has_changed;
+}
+
+bool GuardedVm::StepLeased() {
+  if (is_due()) {
+    Log("freezing " + NameOf(vm_) + ", because its lease has expired and it is not paused");
+    Stop();
+    return true;
+  }
+  if (!vm_.is_parked || !IsThawed(vm_.id)) return false;
+  // It has flushed and released its storage, so there is nothing to wait for.
+  Log("killing " + NameOf(vm_) + ", because it should be frozen and is not");
+  for (const Writer& writer : vm_.writers) Signal(writer.id, SIGKILL);
+  vm_.writers.clear();
+  return true;
+}
+
+void GuardedVm::Stop() {
+  proofs_.clear();
+  has_logged_flush_ = false;
+  vm_.stage = Stage::kFrozen;
+  vm_.stopped_at_us = NowUs();
+  if (!LogFailure([&] { Freeze(vm_.writers); })) Condemn("it cannot be frozen");
+  for (Writer& writer : vm_.writers) {
+    LogFailure([&] { UpdateFiles(writer); });
+    LogFailure([&] {
+      for (const Output& each : FindConnections(writer.id)) writer.outputs.push_back(each);
+      SetDiscardOnClose(writer, true);
+    });
+  }
+  StartProofs();
+}
+
+void GuardedVm::StartProofs() {
+  for (Writer& writer : vm_.writers) {
+    for (Output& output : writer.outputs) proofs_.emplace_back(vm_, writer, output, blocks_);
+  }
+}
+
+bool GuardedVm::StepProofs(const Timing& timing) {
+  const bool may_hold = vm_.stage == Stage::kFrozen &&
+                        HasPassed(vm_.stopped_at_us, timing.timeout_us, kHoldAtPercent);
+  bool has_changed = false;
+  for (WriteProof& proof : proofs_) LogFailure([&] { has_changed |= proof.Step(may_hold); });
+  if (!has_logged_flush_ && vm_.stage != Stage::kCondemned && is_flushed()) {
+    const char* stage = vm_.stage == Stage::kFrozen ? " is frozen" : " is killed";
+    Log(NameOf(vm_) + stage + ", and its writes are flushed");
+    has_logged_flush_ = true;
+  }
+  return has_changed;
+}
+
+bool GuardedVm::StepFrozen(const Timing& timing) {
+  const auto is_open = [](const WriteProof& each) {
+    return each.output().writes == Writes::kUnproven && each.output().blocked.empty();
+  };
+  if (!std::all_of(vm_.writers.begin(), vm_.writers.end(), IsStillFrozen)) {
+    Condemn("somebody else has thawed it");
+    // It may have written again.
+    proofs_.clear();
+    has_logged_flush_ = false;
+    for (Writer& writer : vm_.writers) {
+      for (Output& output : writer.outputs) {
+        if (output.writes == Writes::kFlushed) output.writes = Writes::kUnproven;
+      }
+    }
+    StartProofs();
+  } else if (is_flushed() && vm_.is_parked) {
+    Resume();
+  } else if (Any(proofs_, [](const WriteProof& each) { return each.needs_exit(); })) {
+    Condemn("only its exit can prove that its direct writes have ended");
+  } else if (Any(proofs_, is_open) &&
+             HasPassed(vm_.stopped_at_us, timing.timeout_us, kKillAtPercent)) {
+    Condemn("its writes can be neither flushed nor held back");
+  } else if (!is_overdue() && keeps_others_out() &&
+             HasPassed(vm_.deadline_us, timing.grace_us, kSecondDeadlinePercent)) {
+    Condemn("its lease has not been renewed, and another host may need its storage");
+  } else {
+    return false;
+  }
+  return true;
+}
+
+void GuardedVm::Condemn(const std::string& reason) {
+  Log("killing " + NameOf(vm_) + ", because " + reason);
+  vm_.stage = Stage::kCondemned;
+  for (const Writer& writer : vm_.writers) LogFailure([&] { Signal(writer.id, SIGSTOP); });
+}
+
+bool GuardedVm::StepCondemned() {
+  if (Any(proofs_, [](const WriteProof& each) { return !each.is_prepared(); })) return false;
+  for (Writer& writer : vm_.writers) {
+    for (Output& output : writer.outputs) {
+      if (!output.peer || !LogFailure([&] { Disconnect(writer.id, output); })) continue;
+      // A process that somebody else has killed may still have the socket, out of reach.
+      if (output.writes == Writes::kUnproven && IsDelivered(writer.id, output)) {
+        output.writes = Writes::kFlushed;
+      }
+    }
+  }
+  for (const Writer& writer : vm_.writers) Signal(writer.id, SIGKILL);
+  vm_.stage = Stage::kKilled;
+  return true;
+}
+
+// The watchdog is fed meanwhile, so a VM may take as long as it needs to free its memory.
+bool GuardedVm::StepKilled() {
+  const auto is_open = [](const WriteProof& each) {
+    return each.output().writes == Writes::kUnproven;
+  };
+  if (Any(proofs_, is_open) || holds_file_writes()) return false;
+  if (Any(vm_.writers, [](const Writer& each) { return !HasExited(each.id); })) return false;
+  Log(NameOf(vm_) + " has exited, and its writes have ended");
+  proofs_.clear();
+  for (Writer& writer : vm_.writers) LogFailure([&] { Thaw(writer); });
+  vm_.writers.clear();
+  return true;
+}
+
+void GuardedVm::Update(const Vm& listed) {
+  const bool is_renewed = listed.deadline_us > std::max(vm_.deadline_us, NowUs());
+  vm_.is_parked = listed.is_parked;
+  if (vm_.stage == Stage::kLeased || vm_.writers.empty()) {
+    vm_.deadline_us = listed.deadline_us;
+  } else if (is_renewed && (vm_.stage == Stage::kFrozen || holds_file_writes())) {
+    Log("thawing " + NameOf(vm_) + ", because its lease has been renewed");
+    if (vm_.stage == Stage::kCondemned) {
+      for (const Writer& writer : vm_.writers) Signal(writer.id, SIGKILL);
+    }
+    Resume();
+    vm_.deadline_us = listed.deadline_us;
+  }
+}
+
+void GuardedVm::Resume() {
+  for (Writer& writer : vm_.writers) {
+    if (vm_.stage == Stage::kFrozen) LogFailure([&] { SetDiscardOnClose(writer, false); });
+    Thaw(writer);
+  }
+  proofs_.clear();
+  for (Writer& writer : vm_.writers) {
+    std::vector<Output> files;
+    for (const Output& each : writer.outputs) {
+      if (!each.peer) files.push_back({each.fd, {}, each.file, Writes::kUnproven, {}});
+    }
+    writer.outputs = std::move(files);
+  }
+  vm_.stage = Stage::kLeased;
+}
+
+void GuardedVm::Drop() {
+  vm_.is_lost = true;
+  if (vm_.stage == Stage::kLeased) return vm_.writers.clear();
+  if (vm_.stage == Stage::kFrozen) Condemn("its host has lost it");
+  if (holds_file_writes()) Log("resetting this host, to discard the writes of " + NameOf(vm_));
+}
+
+void GuardedVm::NoteFiles() {
+  if (vm_.stage != Stage::kLeased) return;
+  for (Writer& writer : vm_.writers) LogFailure([&] { UpdateFiles(writer); });
+}
+
+Endpoints GuardedVm::blocked() const {
+  Endpoints all;
+  for (const WriteProof& proof : proofs_) all.merge(Endpoints(proof.output().blocked));
+  return all;
+}
+
+bool GuardedVm::is_overdue() const {
+  if (vm_.stage == Stage::kLeased) return is_due();
+  // Nothing but a reset discards what the kernel has queued for a file.
+  if (vm_.stage == Stage::kCondemned || (vm_.is_lost && holds_file_writes())) return true;
+  return Any(proofs_, [](const WriteProof& each) { return !each.is_proven(); });
+}
+
+bool GuardedVm::has_work_left() const {
+  if (vm_.stage == Stage::kLeased) return !vm_.is_parked && !vm_.writers.empty();
+  return is_overdue() || (vm_.stage == Stage::kFrozen && keeps_others_out());
+}
+
+bool GuardedVm::is_due() const {
+  return !vm_.is_parked && !vm_.writers.empty() && NowUs() >= vm_.deadline_us;
+}
+
+bool GuardedVm::is_flushed() const {
+  return !Any(proofs_,
+              [](const WriteProof& each) { return each.output().writes != Writes::kFlushed; });
+}
+
+bool GuardedVm::holds_file_writes() const {
+  return Any(proofs_, [](const WriteProof& each) {
+    return !each.output().peer && each.output().writes == Writes::kHeld;
+  });
+}
+
+// A server may have given a connection a lock, as Ceph does, or may allow only one client.
+bool GuardedVm::keeps_others_out() const {
+  if (holds_file_writes()) return false;
+  const bool is_all_flushed = is_flushed();
+  return Any(proofs_, [&](const WriteProof& each) {
+    return each.output().peer ? is_all_flushed : each.output().file.is_locked;
+  });
+}
+
+}  // namespace dwcp
