@@ -3,6 +3,18 @@
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 tests:
+  - interval: 1m
+    input_series:
+      - { series: 'dwcp_failover_suspended{job="dwcp",instance="a"}', values: '1x130' }
+    alert_rule_test:
+      - { eval_time: 119m, alertname: DwcpFailoverSuspended }
+      - eval_time: 121m
+        alertname: DwcpFailoverSuspended
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: Failover has been suspended for two hours, so no VM would fail over.
+              description: 'If the work is done, run "dwcp failover resume" on any host.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_vm_survives_host{job="dwcp",instance="a",guest="db",protected="true"}', values: '1 0x20' }

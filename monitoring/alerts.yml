@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: '{{ $labels.guest }} is protected, but would not survive {{ $labels.instance }}.'
           description: 'Run "dwcp status" on any host: it says why.'
+      - alert: DwcpFailoverSuspended
+        expr: max(dwcp_failover_suspended{job="dwcp"}) > 0
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: Failover has been suspended for two hours, so no VM would fail over.
+          description: 'If the work is done, run "dwcp failover resume" on any host.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m

@@ -47,6 +47,7 @@ export type {
 } from './ports/domains.ts';
 export type { Cipher } from './ports/encryption.ts';
 export type { Expiry } from './ports/expiry.ts';
+export type { FailoverSuspension } from './ports/failover-suspension.ts';
 export type {
   GroupChange,
   GroupConsensus,

@@ -221,6 +221,11 @@ export class AdminClient {
     return (await (force ? this.#callSlow(method, request) : this.call(method, request))).host;
   }
 
+  /** Suspending waits for the hosts to end their leases. */
+  async setFailoverSuspended(isSuspended: boolean): Promise<void> {
+    await this.#callSlow(isSuspended ? 'suspendFailover' : 'resumeFailover', {});
+  }
+
   /** Another host may first have to compare the VM's backing files. Resolves with warnings. */
   async setProtection(vm: string, isWanted: boolean): Promise<readonly string[]> {
     if (isWanted) return (await this.#callSlow('protectVm', { vm })).warnings;

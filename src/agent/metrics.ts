@@ -89,6 +89,13 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
         series.set({ guest: vm, protected: String(isProtectionWanted) }, Number(wouldSurvive));
     },
   );
+  gauge(
+    registry,
+    'dwcp_failover_suspended',
+    '1 while failover is suspended for the whole cluster.',
+    [],
+    (series) => series.set(Number(node.maintenance.failoverSuspension() !== null)),
+  );
   const addGuestGauge = (name: string, help: string, value: (guest: Guest) => number | null) =>
     gauge(registry, name, help, ['guest'], (series) => {
       for (const guest of node.guests()) {

@@ -12,6 +12,7 @@ import { addDemoCommand } from './commands/demo.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addEventsCommand } from './commands/events.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
+import { addFailoverCommands } from './commands/failover.ts';
 import { addGroupCommands } from './commands/group.ts';
 import { addHostCommands } from './commands/host.ts';
 import { addKeysCommands } from './commands/keys.ts';
@@ -93,6 +94,7 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
   'Place VMs:': [addPlanGoalCommands, addPlanCommands, addExplainCommand, addForecastCommand],
   'Manage the cluster:': [
     addHostCommands,
+    addFailoverCommands,
     addGroupCommands,
     addBackupCommands,
     addModeCommand,

@@ -93,7 +93,11 @@ function describeVms(vms: readonly VmState[]): string {
   return describeGroups(states.map((state) => [state, namesIn(state)]));
 }
 
-function describeFailover({ survival }: AgentStatus): string {
+function describeFailover({ survival, suspension }: AgentStatus): string {
+  if (suspension !== null) {
+    const wanted = survival.flatMap(({ vm, isProtectionWanted }) => (isProtectionWanted ? vm : []));
+    return `suspended; ${describeGroups([['protected afterwards', wanted]], 'no VM is protected')}`;
+  }
   const vmsBy = (means: string | null): string[] =>
     survival.flatMap(({ vm, wouldSurvive, by }) =>
       (wouldSurvive ? by : null) === means ? vm : [],

@@ -1,5 +1,6 @@
 /** VM placement and migration plans. An operator may ask any agent of the cluster. */
 
+import type { FailoverSuspension } from './failover-suspension.ts';
 import type { DiskPolicy } from './guest-description.ts';
 import type { ShutdownOptions, ShutdownProgress } from './shutdown.ts';
 
@@ -55,6 +56,15 @@ export interface Maintenance {
    * once: repeat the call until `isOver`. The host takes no VM until its node is started again.
    */
   prepareShutdown(options?: ShutdownOptions): Promise<ShutdownProgress>;
+  /**
+   * Stops failovers and fencing in the whole cluster until `resumeFailover`, and keeps the list of
+   * protected VMs. Resolves once the hosts have ended their leases, or after half a lease: check
+   * `armedHosts` before you take the quorum away.
+   */
+  suspendFailover(): Promise<void>;
+  resumeFailover(): Promise<void>;
+  /** Null unless failover is suspended, according to this host's copy of the log. */
+  failoverSuspension(): FailoverSuspension | null;
 }
 
 /** The resources of a host that plans may use. A limit of 0 is no limit. */

@@ -301,6 +301,9 @@ export class FakeNode implements DwcpNode {
     drain: () => Promise.resolve(),
     prepareShutdown: () => Promise.resolve({ isOver: true, remaining: [], killed: [] }),
     reopen: () => Promise.resolve(),
+    suspendFailover: () => Promise.resolve(),
+    resumeFailover: () => Promise.resolve(),
+    failoverSuspension: () => null,
   };
   readonly placement: Placement = {
     propose: (goal) => {

@@ -43,7 +43,7 @@ const FAULTS: ReadonlySet<string> = new Set([
  * `metrics.test.ts` covers them.
  */
 const ELSEWHERE =
-  /^dwcp_(?:group_(?:stuck|tolerated|convicted|outvoted|state_)|host_(?:convicted|suspicion|quarantined)|plan_|vms_waiting|vm_problem|vm_survives|fence_agents|hosts_short_of_space|link_forecast_|content_cache_)/;
+  /^dwcp_(?:group_(?:stuck|tolerated|convicted|outvoted|state_)|host_(?:convicted|suspicion|quarantined)|plan_|vms_waiting|vm_problem|vm_survives|failover_suspended|fence_agents|hosts_short_of_space|link_forecast_|content_cache_)/;
 /**
  * Series that the dashboards omit, like the RDMA ones, because they only help to inspect a single
  * agent.

@@ -61,6 +61,7 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_group_tolerated_liars', 0],
   ['dwcp_group_convicted_voters', 0],
   ['dwcp_vms_waiting', 0],
+  ['dwcp_failover_suspended', 0],
   ['dwcp_fence_agents_failing', 0],
   ['dwcp_identity_expiry_timestamp_seconds{credential="crl"}', 2e9],
   ['dwcp_group_state_mismatches', 0],
@@ -217,6 +218,13 @@ test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a
   };
   node.groupView = { ...node.groupView, voters, consensus: CONSENSUS, cluster, problem };
   node.placement.plans = () => [{ ...PLAN, state: 'running' }];
+  node.maintenance.failoverSuspension = () => ({
+    isOrdered: true,
+    by: null,
+    sinceMs: 1,
+    awayHosts: [],
+    armedHosts: [],
+  });
   Object.assign(node, { failingFenceAgents: () => ['b', 'c'] });
   Object.assign(node, { waitingVms: () => [{ vm: 'db', waitsFor: 'it crashed on b' }] });
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
@@ -225,6 +233,7 @@ test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a
   const expected = {
     dwcp_group_stuck: 1,
     dwcp_vms_waiting: 1,
+    dwcp_failover_suspended: 1,
     'dwcp_vm_problem{guest="db",cause="waiting"}': 1,
     dwcp_fence_agents_failing: 2,
     dwcp_group_state_mismatches: 2,

@@ -51,6 +51,7 @@ function clusterOf({
       overriddenSettings: [],
       vmProblems: [],
       survival: [],
+      suspension: null,
       warnings: [],
       health: { hasQuorum: true, isReady: true, problems: [], warnings: [] },
       dirtyTracking: 'rehash',

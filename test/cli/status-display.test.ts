@@ -25,6 +25,7 @@ const IDLE: AgentStatus = {
   overriddenSettings: [],
   vmProblems: [],
   survival: [],
+  suspension: null,
 };
 
 function member(host: string, differences: Partial<GroupMember> = {}): GroupMember {
@@ -69,6 +70,13 @@ test('the status begins with the verdict, and then has the cluster at a glance',
     'failover    1 protected (db); 1 after fencing (web); 1 would stay down (mail)',
     'migrations  1 running (web from b to a); 2 queued on this host',
   ]);
+});
+
+test('the status says that failover is suspended, and which VMs stay marked', () => {
+  const suspension = { isOrdered: true, by: 'ada', sinceMs: 1, awayHosts: [], armedHosts: [] };
+  const db = { ...survival('db', null, false), isProtectionWanted: true };
+  const text = describeStatus({ ...IDLE, suspension, survival: [db] }, [member('a')], []);
+  assert.match(text, /^failover {4}suspended; 1 protected afterwards \(db\)$/m);
 });
 
 test('the status of a healthy cluster has no internals, and stays short with many VMs', () => {

@@ -46,6 +46,7 @@ import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import { refuseIfProtectionIsLost } from '../../protocols/vms/protection/cluster-changes.ts';
 import { undefinedVmWarnings } from '../../protocols/vms/protection/new-vms.ts';
 import { vmsAwaitingRestart } from '../../protocols/vms/restart/waiting.ts';
+import { suspensionOf, suspensionWarnings } from '../../protocols/vms/protection/suspension.ts';
 import {
   mayStartByItself,
   mayStillRun,
@@ -60,6 +61,7 @@ import {
 } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { CallOptions, PendingCallObserver } from '../../util/pending-calls.ts';
+import { runSteps } from '../../util/steps.ts';
 import { ActorCalls } from '../ask.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
@@ -271,6 +273,7 @@ export class RunningNode implements DwcpNode {
     const { vms, view } = this.#node;
     return [
       ...this.#dependencies.identity.warnings(),
+      ...suspensionWarnings(this.maintenance.failoverSuspension()),
       ...view.fenceWarningByHost.values(),
       ...fenceCoverageWarnings(this.groupMembers(), this.#node.log.machine),
       ...this.#node.settings.warnings(),
@@ -467,7 +470,7 @@ export class RunningNode implements DwcpNode {
   }
 }
 
-function maintenanceFacade({ placement: { drains }, vms, calls }: NodeActors): Maintenance {
+function maintenanceFacade({ placement: { drains }, vms, calls, log }: NodeActors): Maintenance {
   const validateHost = (host: string): string => validateInput(nodeId, 'the host', host);
   return {
     drain: (host, options) =>
@@ -475,6 +478,10 @@ function maintenanceFacade({ placement: { drains }, vms, calls }: NodeActors): M
     reopen: (host) => calls.begin((done) => drains.undrain(validateHost(host), done)),
     prepareShutdown: ({ isPowerOff = false } = {}) =>
       calls.ask(vms.shutdown, (done) => ({ type: 'prepare', isPowerOff, done })),
+    suspendFailover: () =>
+      calls.begin((done) => runSteps(vms.clock, vms.suspender.suspend(), done)),
+    resumeFailover: () => calls.begin((done) => runSteps(vms.clock, vms.suspender.resume(), done)),
+    failoverSuspension: () => suspensionOf(log.lastKnownState()),
   };
 }
 

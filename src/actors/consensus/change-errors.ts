@@ -12,6 +12,7 @@ const REFUSAL_MESSAGES: Partial<Record<OwnershipRefusal, string>> = {
   otherEpoch: "the VM's owner changed in the meantime",
   unfitMotion: "the cluster's hosts changed in the meantime",
   eraOver: 'another change to the cluster was accepted first',
+  suspended: 'failover is suspended',
 };
 
 /** Refuses a change that names an unsuitable host, or would lose a VM or the quorum. */

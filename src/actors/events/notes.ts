@@ -45,6 +45,7 @@ export class EventNotes {
       case 'commit':
       case 'unregister':
       case 'report':
+      case 'presence':
         return {};
       case 'register':
         return command.event ? {} : null;
@@ -62,6 +63,11 @@ export class EventNotes {
       case 'ended':
         // An end that the agent finds as it starts has no note yet.
         return command.event?.atMs ? {} : this.ofRunEnd(command.vm, command.ending, false);
+      case 'suspend':
+        return this.#causes.of(
+          command.isSuspended ? 'failoverSuspension' : 'failoverResumption',
+          '',
+        );
       case 'dismiss':
         return this.#causes.of('removal', command.host);
       case 'put': {

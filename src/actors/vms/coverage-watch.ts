@@ -29,7 +29,7 @@ export function coverageWatchActor(
   const graceUsOf = (vm: string): number => (isStopping(vm, { log }) ? STOP_GRACE_US : GRACE_US);
   const poll = (before: UncoveredSinceUsByVm, context: ActorContext<'poll'>) => {
     const nowUs = context.nowUs();
-    const vms = [...view.guests.keys()].filter(isUncovered);
+    const vms = log().suspension.isActive ? [] : [...view.guests.keys()].filter(isUncovered);
     const sinceUsOf = (vm: string): number => before.get(vm) ?? nowUs;
     const overdue = new Set(vms.filter((vm) => nowUs - sinceUsOf(vm) >= graceUsOf(vm)));
     const expired = new Set([...view.guests.keys()].filter(isLeaseOverdue));

@@ -18,6 +18,7 @@ import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
+import type { FailoverSuspender } from './suspension.ts';
 
 export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly knowledge: HostKnowledge;
@@ -26,6 +27,7 @@ export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly ownership: Ownership;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
+  readonly suspender: FailoverSuspender;
 }
 
 type WithoutTime<Input> = Input extends unknown ? Omit<Input, 'nowUs'> : never;
@@ -92,7 +94,7 @@ class LeaseActor {
   }
 
   receive(message: LeaseMessage, context: Context): void {
-    const { guard, knowledge } = this.#dependencies;
+    const { guard, knowledge, suspender } = this.#dependencies;
     if (message.type === 'list') return this.#askForInheritedVms(message.attempt, context);
     if (message.type === 'listFailed')
       return context.setTimer('list', context.nowUs() + LIST_RETRY_US, {
@@ -106,6 +108,7 @@ class LeaseActor {
     if (this.#holder.isReleased)
       for (const done of this.#releaseWaiters.splice(0))
         context.effect(() => done(succeeded(undefined)));
+    if (message.type === 'poll') context.effect(() => suspender.reportPresenceIfAway());
     if (this.#holder.isIdle) this.#lastTextByVm.clear();
     const leaseUs = knowledge.settings()['failover.leaseMs'] * 1000;
     const intervalUs = this.#holder.isIdle

@@ -111,6 +111,7 @@ export function spawnFencing(
     }),
   );
   const countdownMsOf = (vm: string): number | null => {
+    if (knowledge.log().suspension.isActive) return null;
     const fencingUs = fencer.countdownUs(knowledge.log().get(vm)?.owner ?? '');
     const isFenceable = fencingUs !== null && canAnyHostFence() && knowledge.canFailOver(vm);
     const leftUs = Math.min(

@@ -83,6 +83,7 @@ import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
 import { type SpawnedFencing, spawnFencing } from './spawn-fencing.ts';
 import { HostStartChecks } from './start-checks.ts';
+import { FailoverSuspender } from './suspension.ts';
 import { type HostWriters, spawnWriters } from './writers/writers.ts';
 
 export interface VmsDependencies
@@ -106,6 +107,7 @@ export class VmSubsystem {
   readonly startChecks: HostStartChecks;
   readonly listings: VmDefinitionReader;
   readonly shutdown: ActorRef<ShutdownMessage>;
+  readonly suspender: FailoverSuspender;
   readonly migrationCalls: MigrationCalls;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveForwardedAdminRequest = (_: ForwardedRequest, done: Completion<Uint8Array>): void =>
@@ -189,7 +191,9 @@ export class VmSubsystem {
     });
     host.spawn(rehearsalWatchActor({ ...dependencies, knowledge, rehearsals: this.#rehearsals }));
     const { guard } = ports;
-    this.#lease = guard ? spawnLease(host, { ...dependencies, knowledge, guard }) : null;
+    const suspender = new FailoverSuspender({ ...dependencies, knowledge });
+    this.suspender = suspender;
+    this.#lease = guard ? spawnLease(host, { ...dependencies, knowledge, guard, suspender }) : null;
     const unlistedDomains = (): readonly string[] =>
       domains.unlistedRunningDomains(dependencies.view.guests);
     this.shutdown = host.spawn(
@@ -251,10 +255,18 @@ export class VmSubsystem {
     else tellCommand(self, node, { type: 'release', guestName: vm, done }, done);
   }
 
-  /** Before the agent stops: keeps the guard from killing this host's VMs, and others from taking them. */
+  /**
+   * Before the agent stops: keeps the guard from freezing this host's VMs, and others from taking
+   * them. If the quorum goes with this host, the other hosts end their leases too.
+   */
   releaseLease(done: Completion<void>): void {
-    if (this.#lease === null) done(succeeded(undefined));
-    else tellOrFail(this.#lease.actor, { type: 'release', done }, done);
+    const lease = this.#lease;
+    if (lease === null) return done(succeeded(undefined));
+    const release = (released: Completion<void>): void =>
+      tellOrFail(lease.actor, { type: 'release', done: released }, released);
+    // This host's lease ends while it waits for the others. The second call only waits for that.
+    release(() => {});
+    runSteps(this.clock, this.suspender.leave(), () => release(done));
   }
 
   get volumes(): VmsDependencies['volumes'] {

@@ -37,6 +37,8 @@ const EVENT_KINDS_BY_METHOD: Readonly<Partial<Record<MethodName, readonly EventK
   startVm: ['start'],
   stopVm: ['stop'],
   claim: ['claim'],
+  suspendFailover: ['failoverSuspension'],
+  resumeFailover: ['failoverResumption'],
   setDrained: ['drain', 'restore'],
   changeGroup: ['removal'],
   setSetting: ['setting'],

@@ -128,6 +128,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
           .filter(({ overrides }) => Object.keys(overrides).length > 0),
         vmProblems: vmProblemsOf(node),
         survival: survivalOfOwnedVms(node),
+        suspension: node.maintenance.failoverSuspension(),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
@@ -234,6 +235,8 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       return { warnings: await protectionWarnings(node, vm) };
     },
     unprotectVm: ({ vm }) => node.vms.unprotect(vm),
+    suspendFailover: () => node.maintenance.suspendFailover(),
+    resumeFailover: () => node.maintenance.resumeFailover(),
     resumeVm: ({ vm }) => {
       const { vms, calls } = actorsOf(node);
       return calls.begin<VmPlace>((done) =>

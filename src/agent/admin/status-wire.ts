@@ -21,6 +21,7 @@ import type {
   PeerStatus,
   VmOwner,
 } from '../../api.ts';
+import type { FailoverSuspension } from '../../ports/failover-suspension.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../../ports/memory.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
@@ -56,11 +57,14 @@ export interface AgentStatus {
   readonly vmProblems: readonly VmProblem[];
   /** For each VM of the cluster that has an owner. */
   readonly survival: readonly VmSurvival[];
+  /** Null unless failover is suspended. */
+  readonly suspension: FailoverSuspension | null;
 }
 
 export function statusToWire({
   overriddenSettings,
   survival,
+  suspension,
   ...status
 }: AgentStatus): Encodable<admin.Status> {
   return {
@@ -68,18 +72,21 @@ export function statusToWire({
     heldMigrations: status.heldMigrations.map(migrationToWire),
     overriddenSettingsJson: JSON.stringify(overriddenSettings),
     survivalJson: JSON.stringify(survival),
+    suspensionJson: suspension === null ? '' : JSON.stringify(suspension),
   };
 }
 
 export function statusFromWire({
   overriddenSettingsJson,
   survivalJson,
+  suspensionJson,
   ...wire
 }: admin.Status): AgentStatus {
   return {
     ...wire,
     overriddenSettings: JSON.parse(overriddenSettingsJson || '[]'),
     survival: JSON.parse(survivalJson || '[]'),
+    suspension: JSON.parse(suspensionJson || 'null'),
     health: wire.health ?? defaultMessage(dwcp.AdminHealth),
     vmProblems: narrowToUnions(wire.vmProblems),
     guests: wire.guests.map(guestFromWire),

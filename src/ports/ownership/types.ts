@@ -12,6 +12,7 @@ import type { Guarded } from '../lease.ts';
 import type { BatchCommand, LeaseCommand } from './collections.ts';
 import type { RunReportCommand } from './history.ts';
 import type { RenewCommand } from './host-lease.ts';
+import type { PresenceCommand, SuspendCommand } from './suspension.ts';
 import type { RunStatusCommand } from './wanted.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
@@ -207,6 +208,8 @@ type PlainCommand =
   | BatchCommand
   | LeaseCommand
   | RenewCommand
+  | SuspendCommand
+  | PresenceCommand
   /** Changes nothing but the history, to which it adds its note. */
   | { readonly type: 'report'; readonly host: string }
   /**
@@ -329,7 +332,9 @@ export type OwnershipRefusal =
   /** The document or the host's lease is no longer at the revision that the command names. */
   | 'otherRevision'
   /** The term in `ifHeld` has ended. */
-  | 'leaseLost';
+  | 'leaseLost'
+  /** Failover is suspended. */
+  | 'suspended';
 
 /** `vm` is the state after the command, null when there is no such VM (any more). */
 export type OwnershipAnswer =

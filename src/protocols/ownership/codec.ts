@@ -57,6 +57,8 @@ const COMMAND_TYPES = [
   'leases',
   'renew',
   'report',
+  'suspend',
+  'presence',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSAL_CODES: readonly OwnershipRefusal[] = [
@@ -80,6 +82,7 @@ const REFUSAL_CODES: readonly OwnershipRefusal[] = [
   'notVouched',
   'otherRevision',
   'leaseLost',
+  'suspended',
 ];
 
 /** The roles that a host can have in consensus. A role's index is its encoded byte. */
@@ -122,6 +125,11 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return (command.expiredRenewal ? writer.number(command.expiredRenewal) : writer).finish();
     case 'renew':
       return writeRenewal(writer, command).finish();
+    case 'suspend':
+      return writer.name(command.host).byte(Number(command.isSuspended)).finish();
+    case 'presence':
+      writer.name(command.host).number(command.bootCount).byte(Number(command.isLeaving));
+      return writer.list(command.unreachable, (host) => writer.name(host)).finish();
     case 'begin':
       return writer.name(command.host).number(command.bootCount).name(command.nonce).finish();
     case 'join':
@@ -210,6 +218,12 @@ function readCommand(typeByte: number, reader: ByteReader): OwnershipCommand | n
     }
     case 'renew':
       return readRenewal(reader);
+    case 'suspend':
+      return { type, host: readName(), isSuspended: reader.flag() };
+    case 'presence': {
+      const agent = { host: readName(), bootCount: reader.number() };
+      return { type, ...agent, isLeaving: reader.flag(), unreachable: reader.list(readName) };
+    }
     case 'begin':
       return { type, host: readName(), bootCount: reader.number(), nonce: readName() };
     case 'join':

@@ -86,6 +86,16 @@ export class OwnershipMachine extends ReplicatedState implements Application {
         return this.#applyToLeases(command);
       case 'renew':
         return okOrRefusalAnswer(this.#renewHostLease(command));
+      case 'suspend':
+        // One faulty host must not turn off the fencing of a PBFT cluster.
+        if (command.isSuspended && !this.#trustsHosts) return refusalAnswer('notVouched');
+        this.suspension.applyOrder(command);
+        return okOrRefusalAnswer(null);
+      case 'presence':
+        if (!this.#trustsHosts) return refusalAnswer('notVouched');
+        if (!this.#isFromCurrentAgent(command)) return refusalAnswer('otherEpoch');
+        this.suspension.applyPresence(command);
+        return okOrRefusalAnswer(null);
       case 'begin':
         return this.#recordAgentStart(command);
       case 'consent':
@@ -117,6 +127,7 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     // A host that is added again has lost its data directory, so its boot count starts over.
     this.agentStarts.forget((host) => host === this.eraVoting.passedProposal?.adds);
     this.eraVoting.beginNextEra();
+    this.suspension.forgetAwayHosts();
     if (this.eraVoting.era.engine === 'pbft') this.#endLeasesOf(() => true);
     this.#forgetDismissedHosts();
   }
@@ -126,6 +137,7 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     this.vms.replaceAll(entries.map((state) => ({ state, aborted: [] })));
     this.vms.highestUnregisteredEpoch = epoch;
     this.hostLeases.end(() => true);
+    this.suspension.forgetAwayHosts();
     for (const entry of entries) {
       this.histories.onForcedRecovery(entry);
       this.wantedVmStates.forget(entry.vm);
@@ -171,8 +183,7 @@ export class OwnershipMachine extends ReplicatedState implements Application {
   #applyToLeases(command: LeaseCommand): OwnershipAnswer {
     // One host's word that a lease has expired is not enough under PBFT.
     if (this.eraVoting.era.engine === 'pbft') return refusalAnswer('notVouched');
-    if (command.bootCount !== this.lastBootOf(command.host)?.bootCount)
-      return refusalAnswer('otherEpoch');
+    if (!this.#isFromCurrentAgent(command)) return refusalAnswer('otherEpoch');
     this.upgrade.use(FORMAT_5);
     this.leases.apply(command);
     return okOrRefusalAnswer(null);
@@ -180,8 +191,11 @@ export class OwnershipMachine extends ReplicatedState implements Application {
 
   #renewHostLease(command: RenewCommand): OwnershipRefusal | null {
     if (this.eraVoting.era.engine === 'pbft' && command.vms.length > 0) return 'notVouched';
-    const isFromCurrentAgent = command.bootCount === this.lastBootOf(command.host)?.bootCount;
-    return isFromCurrentAgent ? this.hostLeases.renew(command) : 'otherEpoch';
+    return this.#isFromCurrentAgent(command) ? this.hostLeases.renew(command) : 'otherEpoch';
+  }
+
+  #isFromCurrentAgent({ host, bootCount }: Pick<RenewCommand, 'host' | 'bootCount'>): boolean {
+    return bootCount === this.lastBootOf(host)?.bootCount;
   }
 
   #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
@@ -195,13 +209,15 @@ export class OwnershipMachine extends ReplicatedState implements Application {
     return okOrRefusalAnswer(refusal);
   }
 
-  #applyToHosts(command: HostCommand): OwnershipAnswer {
+  #applyToHosts(command: HostCommand & OwnershipCommand): OwnershipAnswer {
     // Format 1 cannot change membership, and refuses such commands with this code.
     if (this.hostsUnableToApply(command).length > 0) return refusalAnswer('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.isHostNeededByVm(host));
-    if (command.type === 'dismiss' && this.hosts.list().length < before.length)
+    if (command.type === 'dismiss' && this.hosts.list().length < before.length) {
       this.#recorder?.onHostRemoved(command);
+      this.suspension.forget(command.host, command.event);
+    }
     const after = this.hosts.list();
     this.#forgetDismissedHosts();
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
@@ -220,6 +236,7 @@ export class OwnershipMachine extends ReplicatedState implements Application {
       return { ok: true, vm: before?.state ?? null };
     }
     const proofRefusal =
+      this.suspension.refusalOf(command) ??
       this.hostLeases.refusalOf(command) ??
       (this.eraVoting.era.engine === 'pbft' ? this.attestations.refusalOf(command) : null);
     if (proofRefusal !== null) return { ok: false, code: proofRefusal, vm: before?.state ?? null };

@@ -42,6 +42,8 @@ export type VmCommand = Exclude<
         | 'batch'
         | 'leases'
         | 'renew'
+        | 'suspend'
+        | 'presence'
         | 'ended'
         | 'waits'
         | 'report';

@@ -30,6 +30,7 @@ export function writeSnapshot(state: ReplicatedState): ByteWriter {
   if (format.hasWantedStates) state.wantedVmStates.write(writer);
   if (format.hasLeases) state.leases.write(writer);
   if (format.hasHostLeases) state.hostLeases.write(writer);
+  if (format.hasSuspensions) state.suspension.write(writer);
   if (format.hasEvents) {
     state.events.write(writer);
     state.eventRecorder.write(writer);
@@ -61,6 +62,7 @@ export function readSnapshot(state: ReplicatedState, bytes: Uint8Array): void {
   state.wantedVmStates.read(format.hasWantedStates ? reader : null, format);
   state.leases.read(format.hasLeases ? reader : null);
   state.hostLeases.read(format.hasHostLeases ? reader : null);
+  state.suspension.read(format.hasSuspensions ? reader : null);
   state.events.read(format.hasEvents ? reader : null);
   state.eventRecorder.read(format.hasEvents ? reader : null);
   state.collections.read(reader);

@@ -20,6 +20,7 @@ import { VmHistories } from './history/histories.ts';
 import { HostLeases } from './host-leases.ts';
 import { HostTable } from './hosts.ts';
 import { recoveryRecordOf } from './recovery-record.ts';
+import { Suspension } from './suspension.ts';
 import { FormatUpgrade } from './upgrade.ts';
 import { hostsNeededBy, VmTable } from './vm-table.ts';
 import { WantedVmStates } from './wanted.ts';
@@ -50,6 +51,7 @@ export class ReplicatedState {
   readonly collections: Collections;
   readonly leases: Leases;
   readonly hostLeases: HostLeases = new HostLeases((vm) => this.get(vm));
+  readonly suspension: Suspension;
   readonly upgrade: FormatUpgrade;
   readonly histories: VmHistories;
   readonly wantedVmStates: WantedVmStates = new WantedVmStates(() => this.format);
@@ -63,6 +65,7 @@ export class ReplicatedState {
     this.hosts = new HostTable(options.initialVoters ?? [], this.limits.hosts);
     this.agentStarts = new AgentStarts(this.limits.hosts);
     this.eraVoting = new EraVoting(options.engine ?? 'raft', this.hosts);
+    this.suspension = new Suspension(this.hosts, this.eventRecorder);
     this.attestations = new Attestations(this.hosts);
     this.documents = new Documents(this.hosts, this.eraVoting, () => this.format);
     const forcedRecoveryCount = (): number => recoveryRecordOf(this).formerIdentities.length;

@@ -101,6 +101,9 @@ export class FormatUpgrade {
         return format.hasEvents;
       case 'renew':
         return format.hasHostLeases;
+      case 'suspend':
+      case 'presence':
+        return format.hasSuspensions;
       case 'claim':
         return format.hasHostLeases || command.expiredRenewal === undefined;
       default:

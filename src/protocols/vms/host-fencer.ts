@@ -67,6 +67,7 @@ interface DeadHost<Asker> {
 }
 
 const NO_QUORUM = 'the fencing host is not part of a quorum';
+const IS_SUSPENDED = 'failover is suspended';
 const IS_WAITING = 'it has not yet been dead for fencing.afterMs';
 
 type Effects<Asker> = readonly HostFencerEffect<Asker>[];
@@ -122,7 +123,7 @@ export class HostFencer<Asker> {
    * this host first saw them dead. A host stays due after a failed command, because a peer's may work.
    */
   get hostsDueForFencing(): readonly string[] {
-    if (!this.#clock.hasQuorum) return [];
+    if (!this.#clock.isRunning) return [];
     return [...this.#deadHosts.values()]
       .filter(({ host }) => !this.#isInShutdownGrace(host))
       .filter((each) => this.#remainingUs(each) === 0 || each.lastCommandFailure !== undefined)
@@ -162,10 +163,13 @@ export class HostFencer<Asker> {
       )
       .flatMap((deadHost) => this.#onHostReturned(deadHost));
     for (const host of dead) if (!this.#deadHosts.has(host)) this.#onHostDied(host);
-    if (this.#clock.hasQuorum) return effects;
+    if (this.#clock.isRunning) return effects;
     // This host may be the one that is cut off, and would not see the other return.
     const interrupted = [...this.#deadHosts.values()].filter(({ phases }) => phases.is('fencing'));
-    return [...effects, ...interrupted.flatMap((each) => this.#interrupt(each, 'dead', NO_QUORUM))];
+    return [
+      ...effects,
+      ...interrupted.flatMap((each) => this.#interrupt(each, 'dead', this.#whyNobodyIsFenced())),
+    ];
   }
 
   #onHostDied(host: string): void {
@@ -201,7 +205,7 @@ export class HostFencer<Asker> {
     if (!hasFencing(this.#settings)) {
       return [this.#refuse(request, owner, 'fencing.command is not set', NO_FENCING_COMMAND_CODE)];
     }
-    if (!this.#clock.hasQuorum) return [this.#refuse(request, owner, NO_QUORUM)];
+    if (!this.#clock.isRunning) return [this.#refuse(request, owner, this.#whyNobodyIsFenced())];
     const deadHost = this.#deadHosts.get(owner);
     if (deadHost?.lastCommandFailure !== undefined && this.#remainingUs(deadHost) > 0) {
       return [this.#refuse(request, owner, deadHost.lastCommandFailure, FENCING_FAILED_CODE)];
@@ -271,6 +275,10 @@ export class HostFencer<Asker> {
         `"${vm}" arrived there after the fencing command started`,
       );
     });
+  }
+
+  #whyNobodyIsFenced(): string {
+    return this.#knowledge.log().suspension.isActive ? IS_SUSPENDED : NO_QUORUM;
   }
 
   #retryLater(deadHost: DeadHost<Asker>): void {

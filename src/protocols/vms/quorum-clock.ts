@@ -1,24 +1,25 @@
 /**
  * The time by which one host judges another's silence. It stands still without a quorum, because
- * then the fault may be this host's, and the other could not have reached the log anyway.
+ * then the fault may be this host's, and the other could not have reached the log anyway. It also
+ * stands still while failover is suspended.
  */
 
 import type { HostKnowledge } from './procedure.ts';
 
 export class QuorumClock {
-  readonly #group: HostKnowledge['group'];
-  #hasQuorum = false;
+  readonly #knowledge: Pick<HostKnowledge, 'group' | 'log'>;
+  #isRunning = false;
   #lastStepUs: number | null = null;
   #outageUs = 0;
   #nowUs = 0;
 
-  constructor({ group }: Pick<HostKnowledge, 'group'>) {
-    this.#group = group;
+  constructor(knowledge: Pick<HostKnowledge, 'group' | 'log'>) {
+    this.#knowledge = knowledge;
   }
 
   /** As of the last `advance`. A host whose state differs from the quorum's is not part of it. */
-  get hasQuorum(): boolean {
-    return this.#hasQuorum;
+  get isRunning(): boolean {
+    return this.#isRunning;
   }
 
   /** Only for use with `elapsedSince` and `allowForOutage`. */
@@ -27,12 +28,13 @@ export class QuorumClock {
   }
 
   advance(hostNowUs: number): void {
-    const { leader, cluster } = this.#group();
+    const { leader, cluster } = this.#knowledge.group();
+    const isSuspended = this.#knowledge.log().suspension.isActive;
     const stepUs = hostNowUs - (this.#lastStepUs ?? hostNowUs);
-    const hadQuorum = this.#hasQuorum;
-    this.#hasQuorum = leader !== null && !cluster.isOutvoted;
+    const wasRunning = this.#isRunning;
+    this.#isRunning = leader !== null && !cluster.isOutvoted && !isSuspended;
     this.#lastStepUs = hostNowUs;
-    if (hadQuorum && this.#hasQuorum) {
+    if (wasRunning && this.#isRunning) {
       this.#nowUs += stepUs;
       this.#outageUs = 0;
       return;

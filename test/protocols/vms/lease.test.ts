@@ -74,6 +74,10 @@ class Cluster {
     if (pending) this.step({ type: 'renewed', isCommitted: this.log.apply(pending).ok });
   }
 
+  setSuspended(isSuspended: boolean): void {
+    assert.ok(this.log.apply({ type: 'suspend', host: 'a', isSuspended }).ok);
+  }
+
   claim(expiredRenewal = this.expiry.expiredRenewalOf('v') ?? 0): boolean {
     const claim = { vm: 'v', epoch: 1, host: 'a', operator: 'lease', expiredRenewal };
     return this.log.apply({ type: 'claim', ...claim }).ok;
@@ -255,6 +259,31 @@ test('a VM stays with the guard until the log no longer covers it', () => {
   assert.equal(cluster.guarded.length, 1);
   cluster.reconnect();
   assert.deepEqual([cluster.events, cluster.guarded], [['park 13.5', 'unpark 15'], []]);
+});
+
+test('in a suspension a host disarms, and it covers its VM again afterwards', () => {
+  const cluster = new Cluster();
+  cluster.setSuspended(true);
+  cluster.runUntil(1);
+  cluster.isCutOff = true;
+  cluster.runUntil(100);
+  assert.deepEqual([cluster.events, cluster.guarded], [[], []]);
+  cluster.reconnect();
+  cluster.setSuspended(false);
+  cluster.runUntil(101);
+  assert.ok(cluster.log.hostLeases.covers('v'));
+});
+
+test('a host that is silent during a suspension stays armed, and gets a whole lease after it', () => {
+  const cluster = cutOff();
+  cluster.setSuspended(true);
+  cluster.runUntil(100);
+  assert.deepEqual([cluster.events, cluster.guarded.length], [['park 13.5'], 1]);
+  cluster.setSuspended(false);
+  cluster.runUntil(144);
+  assert.deepEqual(cluster.expiry.expiredVms(0), []);
+  cluster.runUntil(145);
+  assert.ok(cluster.claim());
 });
 
 test('without a guard nothing is covered or parked', () => {

@@ -72,7 +72,7 @@ export class LeasedVms {
   wantedVms(): ReadonlyMap<string, LocalVm> {
     const { localVms, isProtected, isShuttingDown, log, self } = this.#knowledge;
     // The last hosts of a cluster that shuts down lose their quorum before their guests are done.
-    if (this.#isReleasing || isShuttingDown()) return new Map();
+    if (this.#isReleasing || isShuttingDown() || log().suspension.isActive) return new Map();
     const vms = localVms().filter(({ reference: { name }, epoch }) => {
       const entry = log().get(name);
       return entry?.owner === self && entry.epoch === epoch && isProtected(name);
