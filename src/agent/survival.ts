@@ -27,8 +27,8 @@ export function survivalWarnings(node: DwcpNode): readonly string[] {
   const vmsByRisk = new Map<string, string[]>();
   for (const survival of all) {
     const { vm, risk, riskCause } = survival;
-    // A stop that does not end has its own warning.
-    if (risk === null || riskCause === 'stopping' || isProtectedWithoutTarget(survival)) continue;
+    const hasOwnWarning = riskCause === 'stopping' || riskCause === 'suspended';
+    if (risk === null || hasOwnWarning || isProtectedWithoutTarget(survival)) continue;
     if (!vmsByRisk.has(risk)) vmsByRisk.set(risk, []);
     vmsByRisk.get(risk)?.push(vm);
   }

@@ -63,7 +63,7 @@ export interface VmSurvival {
    * `noHost`: no other host would admit the VM, or has a place for it beside the other VMs of its host.
    * `quorum`: the other hosts would have none. `stopping`: it was asked to stop, and would stay off.
    */
-  readonly riskCause: 'noHost' | 'quorum' | 'stopping' | null;
+  readonly riskCause: 'noHost' | 'quorum' | 'stopping' | 'suspended' | null;
   /** The other hosts have not been asked about the VM yet, which normally follows within seconds. */
   readonly isCheckDue: boolean;
   readonly isProtectionWanted: boolean;

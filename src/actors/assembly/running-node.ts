@@ -45,8 +45,8 @@ import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record
 import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import { refuseIfProtectionIsLost } from '../../protocols/vms/protection/cluster-changes.ts';
 import { undefinedVmWarnings } from '../../protocols/vms/protection/new-vms.ts';
-import { vmsAwaitingRestart } from '../../protocols/vms/restart/waiting.ts';
 import { suspensionOf, suspensionWarnings } from '../../protocols/vms/protection/suspension.ts';
+import { vmsAwaitingRestart } from '../../protocols/vms/restart/waiting.ts';
 import {
   mayStartByItself,
   mayStillRun,

@@ -9,6 +9,7 @@ import { type SurvivalFacts, survivalOf } from '../../../src/protocols/vms/prote
 interface Situation extends Partial<SurvivalFacts> {
   readonly isCovered?: boolean;
   readonly isStopping?: boolean;
+  readonly isSuspended?: boolean;
   readonly hosts?: Record<string, Partial<GroupMember>>;
 }
 
@@ -18,9 +19,16 @@ const reports = (fields: Partial<HostRecord>) => ({
 
 /** The VM `v` runs on `a`, of three voters. */
 function survival(situation: Situation): VmSurvival {
-  const { isCovered = false, isStopping = false, hosts = {}, ...facts } = situation;
+  const {
+    isCovered = false,
+    isStopping = false,
+    isSuspended = false,
+    hosts = {},
+    ...facts
+  } = situation;
   const log = {
     get: () => ({ owner: 'a', epoch: 1 }),
+    suspension: { isActive: isSuspended },
     hostLeases: { covers: () => isCovered },
     wantedVmStates: {
       runEndByVm: new Map(isStopping ? [['v', { ending: 'stopped', epoch: 1 }]] : []),
@@ -53,6 +61,20 @@ test('a VM survives by its lease, or if another live host can fence its own', ()
   assert.equal(survival({ hosts: { b: { ...fencer, health: 'dead' } } }).by, null);
   const hostBoundStateOf = () => ({ isDomain: true, nvram: '/local' });
   assert.equal(survival({ hosts: { b: fencer }, hostBoundStateOf }).by, null);
+});
+
+test('nothing survives during a suspension, and no lease is awaited', () => {
+  const outlook = (situation: Situation): string => {
+    const { summary, wouldSurvive, isCoverageDue } = survival({ isSuspended: true, ...situation });
+    return `${summary} ${wouldSurvive} ${isCoverageDue}`;
+  };
+  assert.equal(outlook({ isCovered: true }), 'suspended false false');
+  assert.equal(outlook({ isProtectionWanted: () => true }), 'suspended false false');
+  assert.equal(
+    outlook({ hosts: { b: reports({ fenceableHosts: ['a'] }) } }),
+    'suspended false false',
+  );
+  assert.equal(outlook({}), 'no false false');
 });
 
 test('it does not survive without a quorum, without a host that would run it, or during a stop', () => {

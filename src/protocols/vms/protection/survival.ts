@@ -29,15 +29,17 @@ export interface SurvivalFacts
 type Risk = Pick<VmSurvival, 'risk' | 'riskCause'>;
 
 const NO_RISK: Risk = { risk: null, riskCause: null };
+const SUSPENDED = { reason: 'failover is suspended', remedy: 'See: dwcp status' } as const;
 
 export function survivalOf(vms: readonly string[], facts: SurvivalFacts): readonly VmSurvival[] {
   const hosts = new Hosts(facts.members);
+  const suspension = facts.log().suspension.isActive ? SUSPENDED : null;
   return vms.map((vm) => {
     const owner = hosts.get(facts.log().get(vm)?.owner);
     const by = owner === undefined ? null : meansOfFailover(vm, owner, hosts, facts);
     const isProtectionWanted = facts.isProtectionWanted(vm);
     const isUncovered = isProtectionWanted && by !== 'lease';
-    const obstacle = isUncovered ? facts.protectionObstacleOf(vm) : null;
+    const obstacle = isUncovered ? (facts.protectionObstacleOf(vm) ?? suspension) : null;
     const { risk, riskCause } = owner && by ? riskOf(vm, owner, hosts, facts) : NO_RISK;
     const survival = {
       vm,
@@ -52,7 +54,8 @@ export function survivalOf(vms: readonly string[], facts: SurvivalFacts): readon
       watchdog: (by === 'lease' && owner?.record?.watchdog) || null,
       countdownMs: facts.countdownMsOf(vm),
     };
-    return { ...survival, summary: summarize(survival) };
+    const isSuspended = riskCause === 'suspended' || obstacle === SUSPENDED;
+    return { ...survival, summary: isSuspended ? 'suspended' : summarize(survival) };
   });
 }
 
@@ -72,6 +75,7 @@ function riskOf(vm: string, owner: GroupMember, hosts: Hosts, facts: SurvivalFac
     const risk = `it was asked to stop. If its guest does not shut down, run "${shell`dwcp vm stop ${vm} --force`}", and start it again if it should run`;
     return { risk, riskCause: 'stopping' };
   }
+  if (facts.log().suspension.isActive) return { risk: SUSPENDED.reason, riskCause: 'suspended' };
   if (!hosts.haveQuorumWithout(owner))
     return { risk: `the cluster would have no quorum without ${owner.host}`, riskCause: 'quorum' };
   const { reason, hint } = facts.rehearsalOf(vm) ?? {};
