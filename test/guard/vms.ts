@@ -18,6 +18,7 @@ import { cgroupMountPoint, cgroupPathOf } from '../../src/hypervisors/process/co
 import { openFileNamesOf } from '../../src/hypervisors/process/find.ts';
 import type { GuestReference } from '../../src/ports/hypervisor/guest.ts';
 import { testQemu } from '../disks/images.ts';
+import type { Host } from '../util/hosts/host.ts';
 import { anyError, until } from '../util/until.ts';
 
 export interface TestQemu {
@@ -55,8 +56,8 @@ export async function startVm(t: TestContext, redirections = ''): Promise<GuestR
 }
 
 /** A paused QEMU with these further arguments. */
-export async function startQemu(t: TestContext, more: string): Promise<TestQemu> {
-  const { binary, args = [], env } = testQemu();
+export async function startQemu(t: TestContext, more: string, host?: Host): Promise<TestQemu> {
+  const { binary, args = [], env } = host?.qemu(testQemu()) ?? testQemu();
   const machine = `-nodefaults -display none -S -m 16 -qmp stdio ${more}`.split(' ');
   const { child, vm } = start(t, [binary, ...args, ...machine], env);
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();

@@ -1,0 +1,82 @@
+/** The guard alone on Linux's own NFS, whose lease is so short that each outage outlasts it. */
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { isAlive } from '../../../src/hypervisors/process/control.ts';
+import { HOUR_MS, setUp, WOULD_RESET } from '../../guard/fixture.ts';
+import { startQemu } from '../../guard/vms.ts';
+import type { Host } from '../../util/hosts/host.ts';
+import { type SeparateHosts, startHosts } from '../../util/separate-hosts.ts';
+import { until } from '../../util/until.ts';
+import { EXPORTED, mountNfs, serveNfs, setCable, unmountNfs } from './clients.ts';
+
+const LEASE_SEC = 10;
+const DRIVES = [
+  'cache=writeback',
+  'cache=none',
+  'cache=none,aio=native',
+  'cache=none,aio=io_uring',
+];
+let hosts: SeparateHosts;
+let host: Host;
+
+const mountPoint = (): string => join(hosts.local, 'nfs');
+const write = (byte: number): string => `aio_write -q -P ${byte} 0 4k`;
+/** The first byte of each disk, on the server. */
+const landed = () => DRIVES.map((_, at) => readFileSync(join(EXPORTED, `${at}`))[0]);
+const all = (byte: number): number[] => DRIVES.map(() => byte);
+
+before(async () => {
+  serveNfs(LEASE_SEC);
+  hosts = await startHosts({ nodes: ['a'] });
+  host = hosts.host('a');
+  await mountNfs(host, mountPoint());
+});
+
+after(async () => {
+  await unmountNfs(host, mountPoint());
+  await hosts.stop();
+});
+
+test('writes to NFS are flushed while it answers, and otherwise held back until a renewal', async (t) => {
+  const { guard, watch, due } = await setUp(t, { prefix: host.prefix, timeoutMs: 10_000 });
+  const qemus = [];
+  for (const [at, options] of DRIVES.entries()) {
+    writeFileSync(join(EXPORTED, `${at}`), Buffer.alloc(2 ** 16));
+    const drive = `id=disk,if=virtio,format=raw,${options},file=${mountPoint()}/${at}`;
+    qemus.push(await startQemu(t, `-drive ${drive}`, host));
+  }
+  const vms = qemus.map(({ vm }) => vm);
+  const dueIn = (inMs: number) => watch(...vms.map((vm) => due(vm, inMs)));
+  const logsForEach = (pattern: RegExp) =>
+    until(() => guard.log.match(pattern)?.length === vms.length, `${pattern}`, {
+      seen: () => guard.log,
+    });
+
+  for (const { io } of qemus) await io(write(1));
+  await dueIn(0);
+  await logsForEach(/is frozen, and its writes are flushed/g);
+  assert.deepEqual(landed(), all(1));
+  await dueIn(HOUR_MS);
+
+  setCable(host, 'down');
+  for (const { io } of qemus) await io(write(2));
+  await dueIn(1_000);
+  await logsForEach(/holding back/g);
+  await guard.stop('SIGKILL');
+  await guard.start();
+  setCable(host, 'up');
+  await delay(4 * LEASE_SEC * 1000);
+  assert.deepEqual(landed(), all(1));
+  assert.ok(vms.every(isAlive));
+  assert.match(guard.log, /armed/);
+  assert.doesNotMatch(guard.log, WOULD_RESET);
+
+  // The server keeps the locks of an expired client for as long as nobody else asks for them.
+  await dueIn(HOUR_MS);
+  for (const { io } of qemus) await io('aio_flush');
+  for (const { io } of qemus) await io('flush');
+  assert.deepEqual(landed(), all(2));
+});
