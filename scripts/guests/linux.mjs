@@ -33,6 +33,7 @@ const built = join(here, '../../build/guests');
 const SOFT_ROCE = ['crc32_generic', 'ib_uverbs', 'rdma_ucm', 'rdma_rxe', 'veth', 'sch_netem'];
 const KVM_HOST = ['kvm_amd', 'tun', 'vhost_net', 'bridge', 'veth'];
 const NFS_HOST = ['nfsd', 'nfsv4', 'bridge', 'veth', 'xfrm_user'];
+const ISCSI_HOST = ['crc32c_generic', 'iscsi_tcp', 'sd_mod'];
 const HOST_FILES = ['9p', '9pnet_virtio', 'overlay'];
 
 const GUESTS = {
@@ -66,7 +67,7 @@ const GUESTS = {
   },
   'nfs-lab': {
     source: 'lab-init.cc',
-    modules: ['virtio_pci', 'virtio_console', ...HOST_FILES, ...NFS_HOST],
+    modules: ['virtio_pci', 'virtio_console', ...HOST_FILES, ...NFS_HOST, ...ISCSI_HOST],
     isUnpacked: true,
     isRecent: true,
   },

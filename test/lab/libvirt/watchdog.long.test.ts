@@ -134,12 +134,12 @@ const CHECKS: Readonly<Record<string, (t: TestContext, lab: LibvirtCluster) => P
     await until(() => isDisarmed(lab), 'the watchdog stops', { everyMs: 1000 });
   },
 
-  async 'under a stopped agent, the guard kills the protected VM, and spares the host'(t, lab) {
+  async 'under a stopped agent, the guard freezes the protected VM, kills it for its locks, and spares the host'(t, lab) {
     const a = lab.host('a');
     await startProtected(lab, 'stopped');
     const signal = (name: string) => a.sh(`systemctl kill --kill-whom=main -s ${name} dwcp`);
     assert.deepEqual(await failsOver(t, lab, 'stopped', () => signal('STOP')), { wasReset: false });
-    assert.match(await a.journal('-u', 'dwcp-guard'), /killing VM "stopped".*flushed.*disarmed/s);
+    assert.match(await a.journal('-u', 'dwcp-guard'), /freezing VM "stopped".*flushed.*killing VM "stopped".*disarmed/s);
     await signal('CONT');
     await lab.settled();
   },
@@ -179,9 +179,9 @@ const CHECKS: Readonly<Record<string, (t: TestContext, lab: LibvirtCluster) => P
       watch "$entry 999999999999 0 test\\0"
       echo "before: $(head -c6 /root/volume | tr -d '\\0')."
       watch "$entry 0 0 test\\0" > /dev/null
+      watch '' > /dev/null
       until grep -qx inactive /sys/class/watchdog/watchdog1/state; do sleep 1; done
       echo "after: $(head -c6 /root/volume)."
-      watch '' > /dev/null
       kill $daemon`);
     assert.match(output, /^watchdog software 20000.*before: \.\nafter: cached\.$/s);
   },
