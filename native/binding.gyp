@@ -233,6 +233,7 @@
         'guard/server.cc',
         'guard/storage_paths.cc',
         'guard/threads.cc',
+        'guard/vm_writes.cc',
         'guard/watchdog.cc',
         'guard/write_proof.cc',
         'guard/writers.cc',

@@ -19,11 +19,6 @@ constexpr uint64_t kKillAtPercent = 80;
 // Of the grace period, counted from the deadline.
 constexpr uint64_t kSecondDeadlinePercent = 75;
 
-template <typename Items, typename Test>
-bool Any(const Items& items, Test test) {
-  return std::any_of(items.begin(), items.end(), test);
-}
-
 bool HasPassed(uint64_t from_us, uint64_t span_us, uint64_t percent) {
   return NowUs() >= from_us + span_us * percent / 100;
 }
@@ -31,14 +26,15 @@ bool HasPassed(uint64_t from_us, uint64_t span_us, uint64_t percent) {
 }  // namespace
 
 GuardedVm::GuardedVm(Vm vm, const Blocks& blocks) : vm_(std::move(vm)), blocks_(blocks) {
-  if (vm_.stage != Stage::kLeased) StartProofs();
+  if (vm_.stage != Stage::kLeased && !vm_.writers.empty()) writes_.emplace(vm_, blocks_);
 }
 
 bool GuardedVm::Step(const Timing& timing) {
   if (vm_.writers.empty()) return false;
   // A stage may be over at once, and then the next one begins in the same step.
   bool has_changed = vm_.stage == Stage::kLeased && StepLeased();
-  if (vm_.stage != Stage::kLeased) has_changed |= StepProofs(timing);
+  const bool may_hold = HasPassed(vm_.stopped_at_us, timing.timeout_us, kHoldAtPercent);
+  if (writes_) has_changed |= writes_->Step(may_hold && vm_.stage == Stage::kFrozen);
   if (vm_.stage == Stage::kFrozen) has_changed |= StepFrozen(timing);
   if (vm_.stage == Stage::kCondemned) has_changed |= StepCondemned();
   if (vm_.stage == Stage::kKilled) has_changed |= StepKilled();
@@ -60,8 +56,6 @@ bool GuardedVm::StepLeased() {
 }
 
 void GuardedVm::Stop() {
-  proofs_.clear();
-  has_logged_flush_ = false;
   vm_.stage = Stage::kFrozen;
   vm_.stopped_at_us = NowUs();
   if (!LogFailure([&] { Freeze(vm_.writers); })) Condemn("it cannot be frozen");
@@ -72,57 +66,36 @@ void GuardedVm::Stop() {
       SetDiscardOnClose(writer, true);
     });
   }
-  StartProofs();
-}
-
-void GuardedVm::StartProofs() {
-  for (Writer& writer : vm_.writers) {
-    for (Output& output : writer.outputs) proofs_.emplace_back(vm_, writer, output, blocks_);
-  }
-}
-
-bool GuardedVm::StepProofs(const Timing& timing) {
-  const bool may_hold = vm_.stage == Stage::kFrozen &&
-                        HasPassed(vm_.stopped_at_us, timing.timeout_us, kHoldAtPercent);
-  bool has_changed = false;
-  for (WriteProof& proof : proofs_) LogFailure([&] { has_changed |= proof.Step(may_hold); });
-  if (!has_logged_flush_ && vm_.stage != Stage::kCondemned && is_flushed()) {
-    const char* stage = vm_.stage == Stage::kFrozen ? " is frozen" : " is killed";
-    Log(NameOf(vm_) + stage + ", and its writes are flushed");
-    has_logged_flush_ = true;
-  }
-  return has_changed;
+  writes_.emplace(vm_, blocks_);
 }
 
 bool GuardedVm::StepFrozen(const Timing& timing) {
-  const auto is_open = [](const WriteProof& each) {
-    return each.output().writes == Writes::kUnproven && each.output().blocked.empty();
-  };
   if (!std::all_of(vm_.writers.begin(), vm_.writers.end(), IsStillFrozen)) {
     Condemn("somebody else has thawed it");
-    // It may have written again.
-    proofs_.clear();
-    has_logged_flush_ = false;
-    for (Writer& writer : vm_.writers) {
-      for (Output& output : writer.outputs) {
-        if (output.writes == Writes::kFlushed) output.writes = Writes::kUnproven;
-      }
-    }
-    StartProofs();
-  } else if (is_flushed() && vm_.is_parked) {
+    ForgetFlushes();
+  } else if (writes_->are_flushed() && vm_.is_parked) {
     Resume();
-  } else if (Any(proofs_, [](const WriteProof& each) { return each.needs_exit(); })) {
+  } else if (writes_->need_exit()) {
     Condemn("only its exit can prove that its direct writes have ended");
-  } else if (Any(proofs_, is_open) &&
+  } else if (writes_->are_stuck() &&
              HasPassed(vm_.stopped_at_us, timing.timeout_us, kKillAtPercent)) {
     Condemn("its writes can be neither flushed nor held back");
-  } else if (!is_overdue() && keeps_others_out() &&
+  } else if (writes_->are_proven() && writes_->keep_others_out() &&
              HasPassed(vm_.deadline_us, timing.grace_us, kSecondDeadlinePercent)) {
     Condemn("its lease has not been renewed, and another host may need its storage");
   } else {
     return false;
   }
   return true;
+}
+
+void GuardedVm::ForgetFlushes() {
+  for (Writer& writer : vm_.writers) {
+    for (Output& output : writer.outputs) {
+      if (output.writes == Writes::kFlushed) output.writes = Writes::kUnproven;
+    }
+  }
+  writes_.emplace(vm_, blocks_);
 }
 
 void GuardedVm::Condemn(const std::string& reason) {
@@ -132,7 +105,7 @@ void GuardedVm::Condemn(const std::string& reason) {
 }
 
 bool GuardedVm::StepCondemned() {
-  if (Any(proofs_, [](const WriteProof& each) { return !each.is_prepared(); })) return false;
+  if (!writes_->are_prepared_for_kill()) return false;
   for (Writer& writer : vm_.writers) {
     for (Output& output : writer.outputs) {
       if (!output.peer || !LogFailure([&] { Disconnect(writer.id, output); })) continue;
@@ -149,13 +122,11 @@ bool GuardedVm::StepCondemned() {
 
 // The watchdog is fed meanwhile, so a VM may take as long as it needs to free its memory.
 bool GuardedVm::StepKilled() {
-  const auto is_open = [](const WriteProof& each) {
-    return each.output().writes == Writes::kUnproven;
-  };
-  if (Any(proofs_, is_open) || holds_file_writes()) return false;
-  if (Any(vm_.writers, [](const Writer& each) { return !HasExited(each.id); })) return false;
+  const auto has_exited = [](const Writer& each) { return HasExited(each.id); };
+  if (writes_->are_pending() || writes_->are_held_in_kernel()) return false;
+  if (!std::all_of(vm_.writers.begin(), vm_.writers.end(), has_exited)) return false;
   Log(NameOf(vm_) + " has exited, and its writes have ended");
-  proofs_.clear();
+  writes_.reset();
   for (Writer& writer : vm_.writers) LogFailure([&] { Thaw(writer); });
   vm_.writers.clear();
   return true;
@@ -164,9 +135,9 @@ bool GuardedVm::StepKilled() {
 void GuardedVm::Update(const Vm& listed) {
   const bool is_renewed = listed.deadline_us > std::max(vm_.deadline_us, NowUs());
   vm_.is_parked = listed.is_parked;
-  if (vm_.stage == Stage::kLeased || vm_.writers.empty()) {
+  if (!writes_) {
     vm_.deadline_us = listed.deadline_us;
-  } else if (is_renewed && (vm_.stage == Stage::kFrozen || holds_file_writes())) {
+  } else if (is_renewed && (vm_.stage == Stage::kFrozen || writes_->are_held_in_kernel())) {
     Log("thawing " + NameOf(vm_) + ", because its lease has been renewed");
     if (vm_.stage == Stage::kCondemned) {
       for (const Writer& writer : vm_.writers) Signal(writer.id, SIGKILL);
@@ -181,7 +152,7 @@ void GuardedVm::Resume() {
     if (vm_.stage == Stage::kFrozen) LogFailure([&] { SetDiscardOnClose(writer, false); });
     Thaw(writer);
   }
-  proofs_.clear();
+  writes_.reset();
   for (Writer& writer : vm_.writers) {
     std::vector<Output> files;
     for (const Output& each : writer.outputs) {
@@ -196,7 +167,8 @@ void GuardedVm::Drop() {
   vm_.is_lost = true;
   if (vm_.stage == Stage::kLeased) return vm_.writers.clear();
   if (vm_.stage == Stage::kFrozen) Condemn("its host has lost it");
-  if (holds_file_writes()) Log("resetting this host, to discard the writes of " + NameOf(vm_));
+  if (writes_ && writes_->are_held_in_kernel())
+    Log("resetting this host, to discard the writes of " + NameOf(vm_));
 }
 
 void GuardedVm::NoteFiles() {
@@ -204,46 +176,20 @@ void GuardedVm::NoteFiles() {
   for (Writer& writer : vm_.writers) LogFailure([&] { UpdateFiles(writer); });
 }
 
-Endpoints GuardedVm::blocked() const {
-  Endpoints all;
-  for (const WriteProof& proof : proofs_) all.merge(Endpoints(proof.output().blocked));
-  return all;
-}
-
 bool GuardedVm::is_overdue() const {
-  if (vm_.stage == Stage::kLeased) return is_due();
+  if (!writes_) return is_due();
   // Nothing but a reset discards what the kernel has queued for a file.
-  if (vm_.stage == Stage::kCondemned || (vm_.is_lost && holds_file_writes())) return true;
-  return Any(proofs_, [](const WriteProof& each) { return !each.is_proven(); });
+  if (vm_.stage == Stage::kCondemned || (vm_.is_lost && writes_->are_held_in_kernel())) return true;
+  return !writes_->are_proven();
 }
 
 bool GuardedVm::has_work_left() const {
-  if (vm_.stage == Stage::kLeased) return !vm_.is_parked && !vm_.writers.empty();
-  return is_overdue() || (vm_.stage == Stage::kFrozen && keeps_others_out());
+  if (!writes_) return !vm_.is_parked && !vm_.writers.empty();
+  return is_overdue() || (vm_.stage == Stage::kFrozen && writes_->keep_others_out());
 }
 
 bool GuardedVm::is_due() const {
   return !vm_.is_parked && !vm_.writers.empty() && NowUs() >= vm_.deadline_us;
-}
-
-bool GuardedVm::is_flushed() const {
-  return !Any(proofs_,
-              [](const WriteProof& each) { return each.output().writes != Writes::kFlushed; });
-}
-
-bool GuardedVm::holds_file_writes() const {
-  return Any(proofs_, [](const WriteProof& each) {
-    return !each.output().peer && each.output().writes == Writes::kHeld;
-  });
-}
-
-// A server may have given a connection a lock, as Ceph does, or may allow only one client.
-bool GuardedVm::keeps_others_out() const {
-  if (holds_file_writes()) return false;
-  const bool is_all_flushed = is_flushed();
-  return Any(proofs_, [&](const WriteProof& each) {
-    return each.output().peer ? is_all_flushed : each.output().file.is_locked;
-  });
 }
 
 }  // namespace dwcp

@@ -1,8 +1,8 @@
 // Takes one VM through its stages: at its deadline it is frozen, and then thawed or killed.
 #pragma once
-#include <list>
+#include <optional>
 
-#include "guard/write_proof.h"
+#include "guard/vm_writes.h"
 
 namespace dwcp {
 
@@ -27,7 +27,7 @@ class GuardedVm {
   void NoteFiles();
 
   const Vm& vm() const { return vm_; }
-  Endpoints blocked() const;
+  Endpoints blocked() const { return writes_ ? writes_->blocked() : Endpoints(); }
   // It is past its deadline, and a write of it may still land. The watchdog must not be fed.
   bool is_overdue() const;
   // The guard has yet to freeze or kill it, or to prove its writes.
@@ -39,21 +39,16 @@ class GuardedVm {
   bool StepFrozen(const Timing& timing);
   bool StepCondemned();
   bool StepKilled();
-  bool StepProofs(const Timing& timing);
   void Stop();
-  void StartProofs();
+  void ForgetFlushes();
   void Condemn(const std::string& reason);
   void Resume();
   bool is_due() const;
-  bool is_flushed() const;
-  bool holds_file_writes() const;
-  bool keeps_others_out() const;
 
   Vm vm_;
   const Blocks& blocks_;
-  // One for each output, except in the stage kLeased.
-  std::list<WriteProof> proofs_;
-  bool has_logged_flush_ = false;
+  // From the freeze until the VM is thawed, or its writes have ended.
+  std::optional<VmWrites> writes_;
 };
 
 }  // namespace dwcp

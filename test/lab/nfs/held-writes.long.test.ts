@@ -1,6 +1,6 @@
 /** The guard alone on Linux's own NFS, whose lease is so short that each outage outlasts it. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -13,6 +13,7 @@ import { until } from '../../util/until.ts';
 import { EXPORTED, mountNfs, serveNfs, setCable, unmountNfs } from './clients.ts';
 
 const LEASE_SEC = 10;
+const CLIENTS = '/proc/fs/nfsd/clients';
 const DRIVES = [
   'cache=writeback',
   'cache=none',
@@ -78,5 +79,18 @@ test('writes to NFS are flushed while it answers, and otherwise held back until 
   await dueIn(HOUR_MS);
   for (const { io } of qemus) await io('aio_flush');
   for (const { io } of qemus) await io('flush');
+  assert.deepEqual(landed(), all(2));
+
+  // A server that has dropped the locks takes no further write of these processes.
+  setCable(host, 'down');
+  for (const { io } of qemus) await io(write(3));
+  await dueIn(1_000);
+  await logsForEach(/holding back/g);
+  for (const client of readdirSync(CLIENTS))
+    writeFileSync(join(CLIENTS, client, 'ctl'), 'expire\n');
+  setCable(host, 'up');
+  await dueIn(HOUR_MS);
+  for (const command of ['aio_flush', 'flush', write(4), 'aio_flush', 'flush'])
+    for (const { io } of qemus) await io(command);
   assert.deepEqual(landed(), all(2));
 });
