@@ -134,12 +134,18 @@ const CHECKS: Readonly<Record<string, (t: TestContext, lab: LibvirtCluster) => P
     await until(() => isDisarmed(lab), 'the watchdog stops', { everyMs: 1000 });
   },
 
-  async 'under a stopped agent, the guard freezes the protected VM, kills it for its locks, and spares the host'(t, lab) {
+  async 'under a stopped agent, the guard freezes the protected VM, kills it for its locks, and spares the host'(
+    t,
+    lab,
+  ) {
     const a = lab.host('a');
     await startProtected(lab, 'stopped');
     const signal = (name: string) => a.sh(`systemctl kill --kill-whom=main -s ${name} dwcp`);
     assert.deepEqual(await failsOver(t, lab, 'stopped', () => signal('STOP')), { wasReset: false });
-    assert.match(await a.journal('-u', 'dwcp-guard'), /freezing VM "stopped".*flushed.*killing VM "stopped".*disarmed/s);
+    assert.match(
+      await a.journal('-u', 'dwcp-guard'),
+      /freezing VM "stopped".*flushed.*killing VM "stopped".*disarmed/s,
+    );
     await signal('CONT');
     await lab.settled();
   },
