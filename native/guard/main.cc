@@ -2,6 +2,9 @@
 // It keeps its list beside the socket, whose directory must be in memory, as /run is.
 //
 // DWCP_GUARD_STAND_IN_MS replaces the watchdog with one that has this timeout and resets nothing.
+//
+// dwcp-guard --watchdogs [OWN_DEVICE...]: tells "dwcp doctor" which watchdogs it would use. For
+// tests, DWCP_GUARD_SYSTEM_ROOT names a directory with a made-up /proc, /run and /sys for that.
 #include <sched.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -93,6 +96,12 @@ int OpenStopSignals() {
 }  // namespace dwcp
 
 int main(int count, char** arguments) {
+  if (count >= 2 && std::strcmp(arguments[1], "--watchdogs") == 0) {
+    const char* root = std::getenv("DWCP_GUARD_SYSTEM_ROOT");
+    std::puts(
+        dwcp::DescribeWatchdogs(root ? root : "", {arguments + 2, arguments + count}).c_str());
+    return 0;
+  }
   if (count != 2 || arguments[1][0] != '/') {
     std::fprintf(stderr, "usage: dwcp-guard /PATH/OF/SOCKET (dwcp-guard.service runs it)\n");
     return 2;

@@ -1,121 +1,123 @@
 #include "guard/watchdog.h"
 
-#include <linux/watchdog.h>
-#include <sys/ioctl.h>
-
 #include <algorithm>
-#include <cstdlib>
-#include <cstring>
-#include <optional>
+#include <sstream>
 #include <stdexcept>
 
 #include "guard/system.h"
+#include "guard/watchdog_choice.h"
+#include "guard/watchdog_device.h"
+#include "guard/watchdog_host.h"
 
 namespace dwcp {
 namespace {
 
 constexpr int kWantedTimeoutSec = 10;
-constexpr char kSysfs[] = "/sys/class/watchdog/";
-constexpr char kSoftdogIdentity[] = "Software Watchdog";
 
-// A container shares its kernel, so its watchdog would reset a machine that is not its own.
-void RefuseContainer() {
-  // The kernel's first namespaces have fixed numbers.
-  bool is_contained = ReadLink("/proc/self/ns/pid") != "pid:[4026531836]" ||
-                      ReadLink("/proc/self/ns/user") != "user:[4026531837]";
-  for (const char* mark : {"/run/systemd/container", "/run/.containerenv", "/.dockerenv"}) {
-    is_contained |= access(mark, F_OK) == 0;
-  }
-  if (!is_contained) return;
-  throw std::runtime_error(
-      "it runs in a container, where a watchdog would reset the whole machine\n"
-      "Run the agent and the guard on the host itself.");
-}
-
-// The devices that nobody else has started, and that can be stopped again. Reading sysfs arms none.
-std::vector<std::string> FreeDevices(bool is_software) {
-  std::vector<std::string> devices;
-  for (const std::string& name : ListDirectory(kSysfs)) {
-    const auto has = [&](const char* attribute, const std::string& value) {
-      return ReadText(kSysfs + name + '/' + attribute) == value + '\n';
-    };
-    if (has("state", "active") || has("nowayout", "1")) continue;
-    if (has("identity", kSoftdogIdentity) == is_software) devices.push_back("/dev/" + name);
-  }
-  std::sort(devices.begin(), devices.end());
-  return devices;
-}
-
+// A hardware watchdog and softdog together, because a driver cannot tell whether its device works.
 class Kernel : public Watchdog {
  public:
-  void Arm(const std::string& device) override {
-    RefuseContainer();
-    if (device.empty() ? OpenAny(false) || OpenSoftdog() : Open(device)) return;
-    throw std::runtime_error(
-        "it can open neither a hardware watchdog nor softdog\n"
-        "See \"dwcp doctor\" and \"journalctl -u dwcp-guard\".");
+  Kernel() {
+    host_.is_virtual = IsVirtualMachine(host_.root);
+    // Reopening must not wait for the disk, or it could feed a watchdog after a VM's deadline.
+    if (!IsContainer(host_.root) && IsAnyWatchdogRunning(host_)) EnsureSoftdog();
   }
 
-  void Feed() override { ioctl(file_->fd(), WDIOC_KEEPALIVE, nullptr); }
+  void Arm(const std::string& device) override {
+    RefuseContainer(host_.root);
+    if (device.empty()) {
+      OpenBest();
+    } else {
+      Reopen(device);
+    }
+    if (!hardware_ && !softdog_) {
+      throw std::runtime_error(
+          "it can open neither a hardware watchdog nor softdog\n"
+          "See \"dwcp doctor\" and \"journalctl -u dwcp-guard\".");
+    }
+    fed_at_us_ = NowUs();
+  }
+
+  void Feed() override {
+    fed_at_us_ = NowUs();
+    if (softdog_) softdog_->Feed();
+    if (hardware_) hardware_->Feed();
+  }
+
+  // A device that may fire at half time must not cut a flush short. softdog still resets on time,
+  // and a kernel that hangs meanwhile is reset sooner than after a guard that dies.
+  void Starve() override {
+    if (!hardware_ || !softdog_ || !hardware_->may_fire_at_half_time()) return;
+    if (NowUs() < fed_at_us_ + timeout_ms() * 1000 / 2) hardware_->Feed();
+  }
 
   void Disarm() override {
-    int option = WDIOS_DISABLECARD;
-    if (ioctl(file_->fd(), WDIOC_SETOPTIONS, &option) != 0) return;
-    // The magic close. Without it the kernel logs that the watchdog did not stop.
-    [[maybe_unused]] const ssize_t ignored = write(file_->fd(), "V", 1);
-    file_.reset();
+    if (hardware_ && !hardware_->Stop()) return;
+    hardware_.reset();
+    if (softdog_ && softdog_->Stop()) softdog_.reset();
   }
 
-  std::string device() const override { return file_ ? device_ : ""; }
+  std::string device() const override {
+    if (hardware_ && softdog_) return hardware_->path() + ' ' + softdog_->path();
+    if (hardware_) return hardware_->path();
+    return softdog_ ? softdog_->path() : "";
+  }
 
   std::string kind() const override {
-    if (!file_) RefuseContainer();
-    return (file_ ? is_software_ : FreeDevices(false).empty()) ? "software" : "hardware";
+    const bool is_armed = hardware_ || softdog_;
+    if (!is_armed) RefuseContainer(host_.root);
+    const bool has_hardware = is_armed ? !!hardware_ : !ChooseWatchdogs(host_).hardware.empty();
+    // An emulated watchdog is paused together with its machine.
+    return has_hardware && !host_.is_virtual ? "hardware" : "software";
   }
 
-  uint64_t timeout_ms() const override { return 1000 * (file_ ? timeout_sec_ : kWantedTimeoutSec); }
+  uint64_t timeout_ms() const override {
+    const int softdog_sec = softdog_ ? softdog_->timeout_sec() : kWantedTimeoutSec;
+    return 1000 * std::max(softdog_sec, hardware_ ? hardware_->timeout_sec() : 0);
+  }
 
  private:
-  bool OpenSoftdog() {
-    if (OpenAny(true)) return true;
-    // This waits for the disk, but no VM depends on the guard before it has a watchdog.
-    const int status = std::system("timeout 4 modprobe softdog nowayout=0 soft_noboot=0");
-    return status == 0 && OpenAny(true);
+  void EnsureSoftdog() {
+    if (!IsSoftdogLoaded(host_)) LoadSoftdog();
   }
 
-  bool OpenAny(bool is_software) {
-    for (const std::string& device : FreeDevices(is_software)) {
-      if (Open(device)) return true;
+  // This waits for programs, but no VM depends on the guard before it has a watchdog.
+  void OpenBest() {
+    host_.systemd_devices = DevicesOfSystemd(host_.root);
+    EnsureSoftdog();
+    const WatchdogChoice choice = ChooseWatchdogs(host_);
+    if (choice.kind == "none") {
+      throw std::runtime_error("it has no usable watchdog: " + choice.summary + "\nOn that host, " +
+                               choice.remedy);
     }
-    return false;
-  }
-
-  bool Open(const std::string& device) {
-    const int fd = open(device.c_str(), O_WRONLY | O_CLOEXEC);
-    if (fd < 0) return Log("cannot open " + device + ": " + std::strerror(errno)), false;
-    file_.emplace(fd, "open");
-    watchdog_info info{};
-    ioctl(fd, WDIOC_GETSUPPORT, &info);
-    // A driver may round the timeout, or refuse it.
-    timeout_sec_ = kWantedTimeoutSec;
-    ioctl(fd, WDIOC_SETTIMEOUT, &timeout_sec_);
-    const bool has_timeout = ioctl(fd, WDIOC_GETTIMEOUT, &timeout_sec_) == 0 && timeout_sec_ > 0;
-    if (!has_timeout || !(info.options & WDIOF_MAGICCLOSE)) {
-      Log(device + " is unusable: it has no known timeout, or would stop if the guard died");
-      Disarm();
-      file_.reset();
-      return false;
+    for (const Candidate& candidate : choice.hardware) {
+      if (!hardware_) Open(candidate.path);
     }
-    device_ = device;
-    is_software_ = std::strcmp(reinterpret_cast<char*>(info.identity), kSoftdogIdentity) == 0;
-    Feed();
-    return true;
+    if (!choice.softdog.empty()) Open(choice.softdog);
+    if (hardware_ && !softdog_ && !CanResetAlone(hardware_->identity(), host_)) Disarm();
   }
 
-  std::optional<Descriptor> file_;
-  std::string device_;
-  bool is_software_ = false;
-  int timeout_sec_ = 0;
+  // The devices are running, so whichever of them opens must be fed.
+  void Reopen(const std::string& devices) {
+    std::istringstream paths(devices);
+    for (std::string path; paths >> path;) Open(path);
+    if (!hardware_ || softdog_) return;
+    const std::string softdog = ChooseWatchdogs(host_).softdog;
+    if (!softdog.empty()) Open(softdog);
+  }
+
+  // softdog is opened last, and so gets the timeout of a device that can only wait longer.
+  void Open(const std::string& path) {
+    auto device = WatchdogDevice::Open(path, static_cast<int>(timeout_ms() / 1000));
+    if (!device) return;
+    auto& slot = device->identity() == kSoftdogIdentity ? softdog_ : hardware_;
+    slot = std::move(device);
+  }
+
+  WatchdogHost host_;
+  std::unique_ptr<WatchdogDevice> hardware_;
+  std::unique_ptr<WatchdogDevice> softdog_;
+  uint64_t fed_at_us_ = 0;
 };
 
 class StandIn : public Watchdog {
@@ -147,6 +149,17 @@ class StandIn : public Watchdog {
 }  // namespace
 
 std::unique_ptr<Watchdog> KernelWatchdog() { return std::make_unique<Kernel>(); }
+
+std::string DescribeWatchdogs(const std::string& root, const std::set<std::string>& own_devices) {
+  try {
+    RefuseContainer(root);
+    const WatchdogChoice choice = ChooseWatchdogs(
+        {root, IsVirtualMachine(root), CanLoadSoftdog(), DevicesOfSystemd(root), own_devices});
+    return choice.kind + '\n' + choice.summary + '\n' + choice.remedy;
+  } catch (const std::exception& error) {
+    return std::string("none\n") + error.what();
+  }
+}
 
 std::unique_ptr<Watchdog> StandInWatchdog(uint64_t timeout_ms) {
   return std::make_unique<StandIn>(timeout_ms);

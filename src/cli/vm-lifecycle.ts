@@ -11,6 +11,7 @@ import { formatBytes, parseBytes } from '../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, formatTable, printResult } from './output.ts';
 import { unmanagedDomainLines } from './unmanaged-domains.ts';
+import { weakWatchdogWarnings } from './watchdog-warning.ts';
 
 interface DefineOptions extends ConnectionOptions {
   readonly sharedDisk?: readonly string[];
@@ -55,7 +56,11 @@ export async function listClusterVms(options: ConnectionOptions): Promise<void> 
     rows,
   );
   const problemLines = vms.flatMap(({ problems = [] }) => problems.map(({ text }) => text));
-  printResult(options, vms, [table, ...problemLines, ...unmanagedLines].join('\n'));
+  printResult(
+    options,
+    vms,
+    [table, ...problemLines, ...weakWatchdogWarnings(vms), ...unmanagedLines].join('\n'),
+  );
 }
 
 function addDefineCommand(parent: Command): void {

@@ -7,6 +7,7 @@ import type { Problem } from '../api.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, printResult } from './output.ts';
+import { weakWatchdogWarnings } from './watchdog-warning.ts';
 
 interface ProtectOptions extends ConnectionOptions {
   readonly all?: true;
@@ -39,7 +40,9 @@ export function addProtectCommands(parent: Command): void {
         const lines = [
           ...results.map(describeResult),
           ...results.flatMap(describeWarnings),
-          ...describeSoftdogs(results),
+          ...weakWatchdogWarnings(
+            results.flatMap((each) => (each.result === 'protected' ? each : [])),
+          ),
         ];
         printResult(options, results, lines.join('\n') || `there is no VM to ${verb}`);
         if (results.some(({ result }) => result === 'failed' || result === 'pending'))
@@ -132,14 +135,4 @@ function describeResult(result: Result): string {
 function describeWarnings(result: Result): readonly string[] {
   const warnings = result.result === 'failed' ? [] : (result.warnings ?? []);
   return warnings.map((warning) => `warning: ${warning}`);
-}
-
-function describeSoftdogs(results: readonly Result[]): readonly string[] {
-  const hosts = results.flatMap((each) =>
-    each.result === 'protected' && each.survival?.watchdog === 'software' ? (each.host ?? []) : [],
-  );
-  if (hosts.length === 0) return [];
-  return [
-    `warning: the watchdog of ${[...new Set(hosts)].sort().join(', ')} is softdog, which covers neither a hung kernel nor a paused host. Where there is a hardware watchdog, load its driver`,
-  ];
 }

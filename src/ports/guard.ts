@@ -60,7 +60,10 @@ export interface GuardedVm {
 export const WATCHDOG_KINDS = ['hardware', 'software', 'stand-in'] as const;
 
 export interface Watchdog {
-  /** `software` covers neither a hung kernel nor a paused host. A `stand-in` resets nothing, and is for tests. */
+  /**
+   * `software` is softdog alone, or any watchdog of a host that is itself a VM. It covers no paused
+   * host, and is not sure to cover a hung kernel. A `stand-in` resets nothing, and is for tests.
+   */
   readonly kind: (typeof WATCHDOG_KINDS)[number];
   /** This long after its deadline, a VM that was not parked can write nothing more. */
   readonly graceMs: number;

@@ -71,7 +71,10 @@ export interface VmSurvival {
   readonly obstacle: string | null;
   /** Only its host's lease is missing, which normally follows within moments. */
   readonly isCoverageDue: boolean;
-  /** What backs the lease. `software` covers neither a hung kernel nor a paused host. */
+  /**
+   * What backs the lease. `software` is softdog alone, or any watchdog of a host that is itself a
+   * VM. It covers no paused host, and is not sure to cover a hung kernel.
+   */
   readonly watchdog: 'hardware' | 'software' | 'stand-in' | null;
   /** The time until another host may take the VM over. Null unless its host is silent. */
   readonly countdownMs: number | null;

@@ -5,7 +5,6 @@ import type { Finding } from '../../src/cli/doctor/finding.ts';
 import type { DoctorHost, ProgramInvocation, ProgramResult } from '../../src/cli/doctor/host.ts';
 import { thisHost } from '../../src/cli/doctor/host.ts';
 import { examineHost, formatReport } from '../../src/cli/doctor/report.ts';
-import { probeWatchdog } from '../../src/cli/doctor/watchdog.ts';
 import type { KernelTrackingBackend } from '../../src/ports/memory.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
@@ -39,12 +38,10 @@ const FILES: Readonly<Record<string, string>> = {
   '/proc/sys/net/ipv4/tcp_wmem': '4096\t16384\t4194304',
   '/proc/sys/net/ipv4/tcp_rmem': '4096\t131072\t6291456',
   '/proc/sys/net/mptcp/enabled': '1',
-  '/sys/class/watchdog/watchdog0/identity': 'iTCO_wdt',
   '/sys/class/infiniband/mlx5_0/ports/1/state': '4: ACTIVE',
 };
 const DIRECTORIES: Readonly<Record<string, readonly string[]>> = {
   '/sys/class/infiniband': ['mlx5_0'],
-  '/sys/class/watchdog': ['watchdog0'],
 };
 
 const RDMA_PORT = {
@@ -77,6 +74,7 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     run: (program) => {
       programs?.(program);
       if (program.command === 'iperf3') return { ...TRIED_KVM, stdout: 'iperf 3.12\nLinux' };
+      if (program.args[0] === '--watchdogs') return { ...TRIED_KVM, stdout: 'hardware\nhpwdt\n' };
       if (program.command === 'systemctl') return { ...TRIED_KVM, stdout: 'ActiveState=active' };
       if (program.command === qemu?.binary) return kvm;
       return { succeeded: true, stdout: JSON.stringify(qemu), stderr: '' };
@@ -474,18 +472,3 @@ function absent(gone: string): DoctorHost['access'] {
 function clock(): string {
   return '/sys/devices/system/clocksource/clocksource0';
 }
-
-test('the doctor says why protected VMs would have to rely on softdog', () => {
-  const watchdog = (attributes: Record<string, string>, files: Record<string, string> = {}) => {
-    for (const [name, value] of Object.entries(attributes))
-      files[`/sys/class/watchdog/watchdog0/${name}`] = value;
-    const { status, value } = probeWatchdog(fakeHost({ files }));
-    return `${status} ${value}`;
-  };
-  assert.equal(watchdog({}), 'ok /dev/watchdog0 (iTCO_wdt)');
-  assert.match(watchdog({ identity: 'Software Watchdog' }), /^warn none in hardware.*softdog/);
-  assert.match(watchdog({ nowayout: '1' }), /^warn .* cannot be stopped/);
-  assert.match(watchdog({ state: 'active' }), /^warn .* is in use/);
-  const guardsList = { '/run/dwcp-guard/socket.list': 'saved /dev/watchdog0\0end\0' };
-  assert.match(watchdog({ state: 'active' }, guardsList), /^ok/);
-});

@@ -18,6 +18,7 @@ import { listUnmanagedDomains, unmanagedDomainLines } from '../unmanaged-domains
 import { addAdoptCommand } from '../vm-adopt.ts';
 import { addLifecycleCommands, listClusterVms, listDefinedVms } from '../vm-lifecycle.ts';
 import { addProtectCommands } from '../vm-protect.ts';
+import { weakWatchdogWarnings } from '../watchdog-warning.ts';
 import { addSetCommand } from './placement/vm-set.ts';
 import { addConfirmCommand } from './recovery.ts';
 
@@ -113,7 +114,13 @@ function addListCommand(vm: Command): void {
     const problemLines = vmProblems
       .filter(({ vm }) => guests.some(({ name }) => name === vm))
       .map(({ text }) => text);
-    const notes = [...problemLines, ...describeSlowDataPaths(guests)];
+    const notes = [
+      ...problemLines,
+      ...describeSlowDataPaths(guests),
+      ...weakWatchdogWarnings(
+        document.map(({ owner, survival }) => ({ host: owner?.owner, survival })),
+      ),
+    ];
     if (guests.length === 0) notes.push('no VM is on this host; for all hosts: dwcp vm list --all');
     const table = [formatTable(header, rows), ...notes, ...unmanagedLines].join('\n');
     printResult(options, document, withMigrationErrors(table, undecidedMigrations));

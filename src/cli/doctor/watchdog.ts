@@ -1,36 +1,24 @@
-/** Checks which watchdog the guard would use. It reads only sysfs, because opening one arms it. */
+/** Checks which watchdogs the guard would use, by asking its program, which opens none for that. */
 import { DEFAULT_GUARD_SOCKET } from '../../ports/guard.ts';
+import { nativeProgramPath } from '../../util/checkout.ts';
 import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 const NAME = 'watchdog';
-const SYSFS = '/sys/class/watchdog';
 
-export function probeWatchdog(host: Pick<DoctorHost, 'readText' | 'listDirectory'>): Finding {
-  const guardsDevice = /^saved \/dev\/(\w+)/.exec(
-    host.readText(`${DEFAULT_GUARD_SOCKET}.list`) ?? '',
-  )?.[1];
-  const hardware = host.listDirectory(SYSFS).flatMap((device) => {
-    const read = (attribute: string) => host.readText(`${SYSFS}/${device}/${attribute}`);
-    if (read('identity') === 'Software Watchdog') return [];
-    return {
-      name: `/dev/${device} (${read('identity') ?? 'unknown'})`,
-      isTaken: read('state') === 'active' && device !== guardsDevice,
-      isUnstoppable: read('nowayout') === '1',
-    };
-  });
-  const usable = hardware.find(({ isTaken, isUnstoppable }) => !isTaken && !isUnstoppable);
-  if (usable !== undefined) return okFinding(NAME, usable.name);
-  const fallBack = (why: string, fix: string): Finding =>
-    warningFinding(
+export function probeWatchdog(host: Pick<DoctorHost, 'readText' | 'run'>): Finding {
+  const [listHead = ''] = (host.readText(`${DEFAULT_GUARD_SOCKET}.list`) ?? '').split('\0');
+  const guardsDevices = listHead.match(/\/dev\/watchdog\d*/g) ?? [];
+  const command = nativeProgramPath('dwcp-guard');
+  const { succeeded, stdout } = host.run({ command, args: ['--watchdogs', ...guardsDevices] });
+  if (!succeeded)
+    return warningFinding(
       NAME,
-      `${why}, so protected VMs rely on softdog, which covers neither a hung kernel nor a paused host`,
-      fix,
+      'unknown, because the guard does not say',
+      `${command} --watchdogs`,
     );
-  const [first] = hardware;
-  if (first === undefined)
-    return fallBack('none in hardware', "load the board's driver, such as iTCO_wdt or sp5100_tco");
-  return first.isTaken
-    ? fallBack(`${first.name} is in use`, "unset systemd's RuntimeWatchdogSec, or stop its daemon")
-    : fallBack(`${first.name} cannot be stopped`, 'load its driver with nowayout=0');
+  const [kind, summary = '', remedy = ''] = stdout.split('\n');
+  if (kind === 'hardware') return okFinding(NAME, summary);
+  const value = kind === 'none' ? `this host cannot protect VMs: ${summary}` : summary;
+  return warningFinding(NAME, value, remedy);
 }

@@ -125,6 +125,10 @@ const CHECKS: Readonly<Record<string, (t: TestContext, lab: LibvirtCluster) => P
       await a.sh(`cd ${SYSFS}; echo $(cat identity state timeout)`),
       'i6300ESB timer active 10',
     );
+    assert.equal(
+      await a.sh('cd /sys/class/watchdog/watchdog1; echo $(cat identity state timeout)'),
+      'Software Watchdog active 10',
+    );
     const pid = await guardPid();
     assert.match(
       await a.sh(`chrt -p ${pid}; grep VmLck /proc/${pid}/status; cat /proc/${pid}/oom_score_adj`),
