@@ -59,7 +59,8 @@ std::string Describe(const fs::path& process, const std::string& own_network) {
   if (error && count == 0) count = -1;
   const bool is_contained = !error && network != own_network;
   return process.filename().string() + '\0' + LinesOf(process / "stat", {""}) + '\0' +
-         std::to_string(is_contained) + '\0' + std::to_string(count) + '\0' + files;
+         TargetOf(process / "exe") + '\0' + std::to_string(is_contained) + '\0' +
+         std::to_string(count) + '\0' + files;
 }
 
 }  // namespace

@@ -7,9 +7,10 @@
 
 namespace dwcp::disk {
 
-// Each field of the answer ends with a zero byte. A process has its pid, its `stat`, whether it is
-// in another network namespace, and the number of its files, or -1 if they may not be seen. Each
-// file then has its descriptor, its path, and a text that tells it from later files of that path.
+// Each field of the answer ends with a zero byte. A process has its pid, its `stat`, its binary,
+// whether it is in another network namespace, and the number of its files, or -1 if they may not be
+// seen. Each file then has its descriptor, its path, and a text that tells it from later files of
+// that path.
 std::string FindWrittenFiles(const std::vector<int64_t>& skipped_pids);
 
 }  // namespace dwcp::disk

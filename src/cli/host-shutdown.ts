@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { requireConfigFile } from '../agent/config-file.ts';
 import { isInGuestScope } from '../hypervisors/process/control-group.ts';
 import { allPids, linkTargetOf } from '../hypervisors/process/find.ts';
+import { isQemuProgram } from '../hypervisors/process/programs.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/guest/power-buttons.ts';
 import { unmanagedQemus } from '../hypervisors/qemu/real/unmanaged-qemus.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
@@ -67,8 +68,7 @@ async function prepareIfHostShuttingDown(
 
 function hasVmProcess(): boolean {
   return allPids().some(
-    (pid) =>
-      isInGuestScope(pid) || /\/qemu-(?:system|kvm)[^/]*$/.test(linkTargetOf(`/proc/${pid}/exe`)),
+    (pid) => isInGuestScope(pid) || isQemuProgram(linkTargetOf(`/proc/${pid}/exe`)),
   );
 }
 

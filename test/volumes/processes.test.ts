@@ -49,6 +49,25 @@ test('the search finds the processes that write to a volume under any name, and 
   assert.deepEqual(await writers(qemu), ['appender null']);
 });
 
+test('a QEMU is known by its binary under any name, also after an upgrade has replaced that', async (t) => {
+  const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-writers-'));
+  t.after(() => fs.rmSync(root, { recursive: true }));
+  const binary = join(root, 'kvm');
+  fs.copyFileSync('/bin/sh', binary);
+  // The link gives the process its name, which is that of a storage daemon.
+  fs.symlinkSync(binary, join(root, 'smbd'));
+  const child = spawn(join(root, 'smbd'), ['-c', 'read _']);
+  t.after(() => child.kill());
+  await once(child, 'spawn');
+  fs.rmSync(binary);
+  const all = await toPromise<readonly HostProcess[]>((done) =>
+    realProcessInspector().list([], done),
+  );
+  const found = all.find(({ pid }) => pid === child.pid) ?? assert.fail();
+  assert.deepEqual([found.program, found.qemuArgs], ['smbd', ['-c', 'read _']]);
+  assert.equal(isStorageDaemon(found), false);
+});
+
 test('a QEMU on storage that stays silent may write to any volume there, but to no other', async () => {
   const timers: { atUs: number; fire: () => void }[] = [];
   const setTimer = (atUs: number, fire: () => void) => {

@@ -17,6 +17,8 @@ export interface FileSystemStatus {
 export interface ProcessFiles {
   readonly pid: number;
   readonly stat: string;
+  /** The target of `/proc/PID/exe`. Empty if that is hidden. */
+  readonly binary: string;
   readonly isContained: boolean;
   readonly files: readonly WrittenFile[] | null;
 }
@@ -96,7 +98,12 @@ export class Storage {
     const next = (): string => fields[at++] ?? '';
     const processes: ProcessFiles[] = [];
     while (at < fields.length - 1) {
-      const process = { pid: Number(next()), stat: next(), isContained: next() === '1' };
+      const process = {
+        pid: Number(next()),
+        stat: next(),
+        binary: next(),
+        isContained: next() === '1',
+      };
       const length = Number(next());
       const files = Array.from({ length }, () => ({ fd: next(), target: next(), inode: next() }));
       processes.push({ ...process, files: length < 0 ? null : files });

@@ -4,8 +4,9 @@
  */
 
 import { uptime } from 'node:os';
-import { basename, resolve } from 'node:path';
-import { commandLine, workingDirectoryOf } from '../../process/find.ts';
+import { resolve } from 'node:path';
+import { commandLine, linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
+import { isQemuProgram } from '../../process/programs.ts';
 import { storage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 
@@ -30,7 +31,8 @@ export async function writePidFile(path: string, pid: number): Promise<void> {
     const [program = 'qemu'] = commandLine(Number(previousPid));
     // A pid from before the boot may have been given to any process since.
     const isFromThisBoot = stat.mtimeMs >= Date.now() - uptime() * 1000;
-    if (isFromThisBoot && !/qemu|kvm/.test(basename(program))) return;
+    const isQemu = isQemuProgram(program, linkTargetOf(`/proc/${previousPid}/exe`));
+    if (isFromThisBoot && !isQemu) return;
     await storage.remove(path);
   }
   await storage.createFile(path, `${pid}\n`, 0o644);

@@ -13,6 +13,7 @@ import {
   linkTargetOf,
   readTextIfPresent,
 } from '../../process/find.ts';
+import { isSwtpmProgram } from '../../process/programs.ts';
 import { storage } from '../../storage/storage.ts';
 import { readSwtpmArguments } from '../../vmm/swtpm-arguments.ts';
 
@@ -31,7 +32,7 @@ const SOCKET_STATE_CONNECTED = '03';
 
 export function allSwtpms(): readonly Swtpm[] {
   const pids = allPids().filter((pid) =>
-    readTextIfPresent(`/proc/${pid}/comm`).startsWith('swtpm'),
+    isSwtpmProgram(readTextIfPresent(`/proc/${pid}/comm`), linkTargetOf(`/proc/${pid}/exe`)),
   );
   const hostSockets = namedSockets();
   return pids.flatMap((pid) => {

@@ -7,7 +7,8 @@
 import { basename, join } from 'node:path';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import type { InterruptibleWork } from '../../../util/slices.ts';
-import { readTextOrEmpty } from '../../process/find.ts';
+import { linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
+import { isQemuProgram } from '../../process/programs.ts';
 import { allocatedBytes, type MappedFile, sharedFiles } from '../memory.ts';
 import { ramParts } from '../ram-arguments.ts';
 
@@ -18,8 +19,6 @@ export interface HugePagePool {
 }
 
 const HUGE_PAGE_POOLS_PATH = 'sys/kernel/mm/hugepages';
-/** The names that distributions give the QEMU binary. */
-const QEMU_BINARY_PATTERN = /^(?:qemu-system-.+|qemu-kvm|kvm)$/;
 const MEMORY_GUEST_PROGRAM = 'dwcp-guest';
 const SHARED_RAM_ARGS_PATTERN = /memory-backend-(?:file|memfd|shm)|dwcp-guest\0/;
 
@@ -73,7 +72,8 @@ export function* untouchedVmRamBytes(root: string): InterruptibleWork<number> {
     const directory = `${proc}/${pid}`;
     const commandLine = readTextOrEmpty(`${directory}/cmdline`);
     const known = cachedVmsByProcPath.get(directory);
-    const vm = known?.commandLine === commandLine ? known : describeVmProcess(commandLine, pid);
+    const vm =
+      known?.commandLine === commandLine ? known : describeVmProcess(commandLine, pid, proc);
     if (vm.configuredRamBytes === 0) continue;
     vms.set(directory, vm);
     // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
@@ -97,8 +97,8 @@ function userSpacePids(proc: string): readonly number[] {
     .filter(Number.isInteger);
 }
 
-function describeVmProcess(commandLine: string, pid: number): CachedVmProcess {
-  const configuredRamBytes = configuredMemoryBytes(commandLine.split('\0').slice(0, -1), pid);
+function describeVmProcess(commandLine: string, pid: number, proc: string): CachedVmProcess {
+  const configuredRamBytes = configuredMemoryBytes(commandLine.split('\0').slice(0, -1), pid, proc);
   return { commandLine, configuredRamBytes, sharedRamFiles: [] };
 }
 
@@ -118,10 +118,16 @@ function allocatedSharedRamBytes(vm: CachedVmProcess, pid: number, root: string)
   }
 }
 
-function configuredMemoryBytes([program = '', ...args]: readonly string[], pid: number): number {
+function configuredMemoryBytes(
+  [program = '', ...args]: readonly string[],
+  pid: number,
+  proc: string,
+): number {
   const name = basename(program);
   if (name === MEMORY_GUEST_PROGRAM) return Number(args[args.indexOf('--size') + 1]) || 0;
-  if (!QEMU_BINARY_PATTERN.test(name)) return 0;
+  // This runs for every process of the host, and few have that option.
+  const binary = args.includes('-m') ? linkTargetOf(`${proc}/${pid}/exe`) : '';
+  if (!isQemuProgram(name, binary)) return 0;
   const smallPageParts = ramParts(args, pid).filter(({ hugePageBytes }) => hugePageBytes === 0);
   return smallPageParts.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }

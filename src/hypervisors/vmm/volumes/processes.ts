@@ -10,6 +10,7 @@ import type {
 } from '../../../ports/writers.ts';
 import { printable } from '../../../util/printable.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
+import { isQemuProgram } from '../../process/programs.ts';
 import { parseStat } from '../../process/stat.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import type { ProcessFiles, WrittenFile } from '../../storage/operations.ts';
@@ -17,7 +18,6 @@ import { storage } from '../../storage/storage.ts';
 import { identifyVolumeAt } from './host.ts';
 import { readProbeTokens } from './probes.ts';
 
-const QEMU_PROGRAM_PATTERN = /^(?:qemu-(?:system|kvm)|qemu$|kvm$)/;
 const LOOKUP_TIMEOUT_MS = 1_000;
 const CACHED_LOOKUPS_MAX = 16_384;
 
@@ -41,7 +41,7 @@ export function realProcessInspector(): ProcessInspector {
     const distinctFiles = new Map(found.files?.map((file) => [file.inode + file.target, file]));
     await Promise.all([...distinctFiles.values()].map(addFile));
     files.sort((a, b) => (a.realPath < b.realPath ? -1 : 1));
-    const isQemu = QEMU_PROGRAM_PATTERN.test(stat.name);
+    const isQemu = isQemuProgram(stat.name, found.binary);
     const read = () => readFile(`/proc/${pid}/cmdline`, 'utf8');
     const commandLine = (isQemu && (await commandLines.get(key, read, timeout))) || '';
     return [

@@ -9,7 +9,9 @@ const STORAGE_DAEMONS: ReadonlySet<string> = new Set(
    sanlock smbd tcmu-runner tgtd unfsd virtlockd virtqemud virtstoraged`.split(/\s+/),
 );
 
-export function isStorageDaemon({ program }: HostProcess): boolean {
+export function isStorageDaemon({ program, qemuArgs }: HostProcess): boolean {
+  // A QEMU may be named after what its guest serves.
+  if (qemuArgs !== null) return false;
   // Samba appends its client's address.
   return STORAGE_DAEMONS.has(program.replace(/\[.*/, ''));
 }
