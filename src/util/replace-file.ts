@@ -1,8 +1,6 @@
 import {
-  accessSync,
   close,
   closeSync,
-  constants,
   existsSync,
   fsyncSync,
   openSync,
@@ -26,12 +24,18 @@ export function renameOver(from: string, to: string): void {
   }
 }
 
+export interface ReplaceOptions {
+  readonly mode?: number;
+  /** The new text survives a power loss. */
+  readonly isDurable?: boolean;
+  /** Accepts a directory that may be written but not read. It cannot be synced. */
+  readonly allowsUnreadableDirectory?: boolean;
+  readonly temporaryPath?: string;
+}
+
 /** A reader sees the old text or the new one, never a part. */
-export function replaceFile(
-  path: string,
-  text: string,
-  { mode = 0o666, isDurable = false, temporaryPath = `${path}.new` } = {},
-): void {
+export function replaceFile(path: string, text: string, options: ReplaceOptions = {}): void {
+  const { mode = 0o666, isDurable = false, temporaryPath = `${path}.new` } = options;
   // A file that is already there would keep its mode, and a link would be followed.
   rmSync(temporaryPath, { force: true });
   try {
@@ -42,9 +46,13 @@ export function replaceFile(
     rmSync(temporaryPath, { force: true });
     throw error;
   }
-  // A directory that may be written but not read cannot be synced.
-  if (isDurable && attempt(() => accessSync(dirname(path), constants.R_OK)).ok)
+  if (!isDurable) return;
+  try {
     syncPath(dirname(path));
+  } catch (error) {
+    const isUnreadable = (error as NodeJS.ErrnoException).code === 'EACCES';
+    if (!isUnreadable || !options.allowsUnreadableDirectory) throw error;
+  }
 }
 
 /**

@@ -87,7 +87,12 @@ export async function confirmRecoveredVms(
 function writeBackup(file: string, text: string): void {
   const temporaryPath = `${file}.${process.pid}.tmp`;
   try {
-    replaceFile(file, text, { mode: 0o600, isDurable: true, temporaryPath });
+    replaceFile(file, text, {
+      mode: 0o600,
+      isDurable: true,
+      allowsUnreadableDirectory: true,
+      temporaryPath,
+    });
   } catch (cause) {
     const hint = 'Choose a file in a directory that exists and is writable by this user.';
     throw new DwcpError('ERR_DWCP_USAGE', `cannot write ${file}: ${String(cause)}`, {
