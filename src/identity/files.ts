@@ -90,7 +90,7 @@ export function saveFile(path: string, text: string, mode: number = 0o600): void
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     // An agent and a command may save the same file at once.
-    replaceFile(path, text, { mode, isDurable: true, temporaryPath: `${path}.${process.pid}.new` });
+    replaceFile(path, text, { mode, isDurable: true, hasOtherWriters: true });
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {

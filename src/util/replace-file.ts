@@ -30,12 +30,15 @@ export interface ReplaceOptions {
   readonly isDurable?: boolean;
   /** Accepts a directory that may be written but not read. It cannot be synced. */
   readonly allowsUnreadableDirectory?: boolean;
+  /** Another process may replace the same file at once, so each needs its own temporary file. */
+  readonly hasOtherWriters?: boolean;
   readonly temporaryPath?: string;
 }
 
 /** A reader sees the old text or the new one, never a part. */
 export function replaceFile(path: string, text: string, options: ReplaceOptions = {}): void {
-  const { mode = 0o666, isDurable = false, temporaryPath = `${path}.new` } = options;
+  const suffix = options.hasOtherWriters ? `.${process.pid}.new` : '.new';
+  const { mode = 0o666, isDurable = false, temporaryPath = path + suffix } = options;
   // A file that is already there would keep its mode, and a link would be followed.
   rmSync(temporaryPath, { force: true });
   try {

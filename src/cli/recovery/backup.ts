@@ -85,13 +85,12 @@ export async function confirmRecoveredVms(
 
 /** A failure leaves the previous backup whole. Only the owner may read it, as definitions can hold passwords. */
 function writeBackup(file: string, text: string): void {
-  const temporaryPath = `${file}.${process.pid}.tmp`;
   try {
     replaceFile(file, text, {
       mode: 0o600,
       isDurable: true,
       allowsUnreadableDirectory: true,
-      temporaryPath,
+      hasOtherWriters: true,
     });
   } catch (cause) {
     const hint = 'Choose a file in a directory that exists and is writable by this user.';
