@@ -8,6 +8,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
+import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { attempt } from './steps.ts';
 
@@ -56,6 +57,32 @@ export function replaceFile(path: string, text: string, options: ReplaceOptions 
     const isUnreadable = (error as NodeJS.ErrnoException).code === 'EACCES';
     if (!isUnreadable || !options.allowsUnreadableDirectory) throw error;
   }
+}
+
+/**
+ * A durable `replaceFile` that leaves the event loop free, for a file that only its owner may read.
+ * `text` may depend on the new file, which exists by then.
+ */
+export async function replacePrivateFile(
+  path: string,
+  text: string | ((temporaryPath: string) => Promise<string>),
+): Promise<void> {
+  const temporaryPath = `${path}.new`;
+  await rm(temporaryPath, { force: true });
+  const file = await open(temporaryPath, 'wx', 0o600);
+  try {
+    await file.writeFile(typeof text === 'string' ? text : await text(temporaryPath));
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await rename(temporaryPath, path);
+  await syncPathAsync(dirname(path));
+}
+
+export async function syncPathAsync(path: string): Promise<void> {
+  const file = await open(path);
+  await file.sync().finally(() => file.close());
 }
 
 /**

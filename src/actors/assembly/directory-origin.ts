@@ -3,10 +3,11 @@
  * holds its own birth time, which no copy keeps. Unlike device and inode numbers, it is the same after
  * every reboot. A directory without that file, or on a file system without birth times, is an original.
  */
-import { open, readFile, rename, rm, stat } from 'node:fs/promises';
+import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DiskReserve } from '../../storage/disk-reserve.ts';
 import { storageError } from '../../storage/storage-error.ts';
+import { replacePrivateFile } from '../../util/replace-file.ts';
 import { RejoinNeededError } from '../consensus/cluster-errors.ts';
 
 const ORIGIN_FILE = 'origin';
@@ -50,17 +51,8 @@ async function isCopy(file: string): Promise<boolean> {
   return actual !== UNKNOWN_BIRTH_TIME && actual !== recorded;
 }
 
-async function writeOrigin(file: string): Promise<void> {
-  const newFile = `${file}.new`;
-  await rm(newFile, { force: true });
-  const handle = await open(newFile, 'wx', 0o600);
-  try {
-    await handle.writeFile(await birthTimeOf(newFile));
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-  await rename(newFile, file);
+function writeOrigin(file: string): Promise<void> {
+  return replacePrivateFile(file, birthTimeOf);
 }
 
 async function birthTimeOf(file: string): Promise<string> {

@@ -1,12 +1,12 @@
 /** Snapshots and checkpoints on a real host: libvirt's calls about them, and dwcp's own files. */
 
 import { rmSync, statSync } from 'node:fs';
-import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncPaths } from '../../../native.ts';
 import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { replacePrivateFile } from '../../../util/replace-file.ts';
 import { attempt } from '../../../util/steps.ts';
 import { readOrNull } from '../../storage/failed-reads.ts';
 import type { RpcChannel } from './rpc.ts';
@@ -82,10 +82,7 @@ export function openSnapshotStore(directory: string): SnapshotStore {
   const write = async (path: string, json: string): Promise<void> => {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     // A snapshot holds the passwords of the domain's consoles.
-    await writeFile(`${path}.new`, json, { mode: 0o600 });
-    await syncPaths([`${path}.new`]);
-    await rename(`${path}.new`, path);
-    await syncPaths([directory]);
+    await replacePrivateFile(path, json);
   };
   return {
     has: (uuid) => {
