@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import type { SocketAddress } from '../ports/local-sockets.ts';
+import { nullOnError } from '../util/errors.ts';
 
 /** The users that libvirt runs QEMU as: first Debian's and Ubuntu's, then that of other distributions. */
 export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
@@ -49,14 +50,15 @@ export interface ListeningVm {
 /** Each QEMU with a `-name` that listens on this path, or on this port of any address. */
 export function vmsListeningOn(address: SocketAddress): readonly ListeningVm[] {
   const sockets = new Set(listeningSocketInodes(address).map((inode) => `socket:[${inode}]`));
+  // A process may exit while it is inspected.
   const holdsListeningSocket = (pid: string): boolean =>
-    readOrDefault([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
-      sockets.has(readOrDefault('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
+    (nullOnError(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) =>
+      sockets.has(nullOnError(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? ''),
     );
-  return readOrDefault([], () => readdirSync('/proc'))
+  return (nullOnError(() => readdirSync('/proc')) ?? [])
     .filter((name) => /^\d+$/.test(name))
     .flatMap((pid) => {
-      const command = readTextOrEmpty(`/proc/${pid}/cmdline`);
+      const command = nullOnError(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? '';
       const name = /\0-name\0(?:guest=)?([^,\0]+)/.exec(command)?.[1];
       return name !== undefined && holdsListeningSocket(pid)
         ? [{ name, startsPaused: command.includes('\0-S\0') }]
@@ -90,24 +92,10 @@ function tcpRows(): Record<'local' | 'remote' | 'state' | 'uid' | 'inode', strin
 }
 
 function readProcNetTable(table: string): string[][] {
-  const lines = readTextOrEmpty(`/proc/net/${table}`)
+  // A kernel may lack IPv6.
+  const lines = (nullOnError(() => readFileSync(`/proc/net/${table}`, 'utf8')) ?? '')
     .replace(MAPPED_IPV4_PREFIX, '')
     .trim()
     .split('\n');
   return lines.slice(1).map((line) => line.trim().split(/\s+/));
-}
-
-const readTextOrEmpty = (path: string): string =>
-  readOrDefault('', () => readFileSync(path, 'utf8'));
-
-/**
- * Ignores read errors, because a process may exit while it is inspected, and a kernel may lack
- * IPv6.
- */
-function readOrDefault<T>(fallback: T, read: () => T): T {
-  try {
-    return read();
-  } catch {
-    return fallback;
-  }
 }
