@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -23,7 +23,10 @@ test('cases of the headline from two kinds of processor are not merged', (t) => 
   const headline = JSON.parse(readFileSync(saved, 'utf8'));
   const results = headline.results.slice(0, 1);
   writeFileSync(part, JSON.stringify({ ...headline, machine: { cpu: 'another CPU' }, results }));
-  const { status, stderr } = spawnSync(process.execPath, [script, saved, part], {
+  // A copy of the script takes this directory for the checkout, so it can overwrite no real results.
+  cpSync(join(checkout, 'scripts'), join(directory, 'scripts'), { recursive: true });
+  const copy = join(directory, 'scripts/bench-table.mjs');
+  const { status, stderr } = spawnSync(process.execPath, [copy, saved, part], {
     encoding: 'utf8',
   });
   assert.equal(status, 1);
