@@ -59,14 +59,18 @@ function hasSystemd(): boolean {
   return readlinkSync('/proc/1/ns/net') === readlinkSync('/proc/self/ns/net');
 }
 
+/** systemd takes a unit that a power cut left empty as masked. */
+export function writeUnitFile(file: string, text: string): void {
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, text);
+  syncPath(file);
+}
+
 function startService(config: string) {
   for (const [path, text] of Object.entries(systemdFiles(servicePaths(config)))) {
     const file = join(LOCAL_UNIT_DIRECTORY, path);
     if (existsSync(file) || existsSync(join(PACKAGED_UNIT_DIRECTORY, path))) continue;
-    mkdirSync(dirname(file), { recursive: true });
-    // systemd takes a unit that a power cut left empty as masked.
-    writeFileSync(file, text);
-    syncPath(file);
+    writeUnitFile(file, text);
   }
   for (const args of [['daemon-reload'], ['enable', '--now', AGENT_UNIT]]) {
     const { status, stderr } = spawnSync('systemctl', args, { encoding: 'utf8' });

@@ -4,10 +4,10 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { syncPaths } from '../../native.ts';
 import { HOST_FILES, type HostFiles } from '../../system/host-files.ts';
 import { fileSystemTypesByMount } from '../../system/mount-table.ts';
 import { nullOnError } from '../../util/errors.ts';
+import { syncPathAsync } from '../../util/replace-file.ts';
 
 const MOUNTS_MAX = 1_024;
 const VOLATILE_DIRECTORIES = ['/dev', '/proc', '/sys', '/run', '/var/lib/libvirt/qemu/ram'];
@@ -50,7 +50,7 @@ export class UsedMounts {
     )) {
       await mkdir(this.#directory, { recursive: true });
       await writeFile(this.markerFileOf(mountPoint), '');
-      await syncPaths([this.markerFileOf(mountPoint)]);
+      await syncPathAsync(this.markerFileOf(mountPoint));
     }
   }
 }

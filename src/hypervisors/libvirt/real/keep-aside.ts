@@ -2,9 +2,9 @@
 import { mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { syncPaths } from '../../../native.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import { definitionChecksum } from '../../../protocols/libvirt/definition.ts';
+import { syncPathAsync } from '../../../util/replace-file.ts';
 import { storage } from '../../storage/storage.ts';
 
 export type WarningLogger = Pick<Logger, 'warn'> | undefined;
@@ -24,7 +24,7 @@ export async function keepDefinition(
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const earlierNames = await readdir(directory);
   await writeFile(file, xml, { mode: 0o600 });
-  await syncPaths([file]);
+  await syncPathAsync(file);
   // libvirt may refuse again and again to drop the definition.
   if (earlierNames.includes(fileName)) return;
   const what = `this host's definition of "${name}" is not the cluster's, and gives way to it`;
