@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { ClusterVm } from '../agent/inventory.ts';
 import type { Problem } from '../api.ts';
+import type { Setting } from '../ports/settings.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, printResult } from './output.ts';
@@ -36,7 +37,10 @@ export function addProtectCommands(parent: Command): void {
           throw new DwcpError('ERR_DWCP_USAGE', `name the VMs to ${verb}, or give --all`, {
             hint: 'See their names with: dwcp vm list --all',
           });
-        const results = await withAgent(options, (client) => apply(client, names, isWanted));
+        const { results, notes } = await withAgent(options, async (client) => ({
+          results: await apply(client, names, isWanted),
+          notes: options.all ? await describeNewVms(client, isWanted) : [],
+        }));
         const lines = [
           ...results.map(describeResult),
           ...results.flatMap(describeWarnings),
@@ -44,7 +48,8 @@ export function addProtectCommands(parent: Command): void {
             results.flatMap((each) => (each.result === 'protected' ? each : [])),
           ),
         ];
-        printResult(options, results, lines.join('\n') || `there is no VM to ${verb}`);
+        const text = lines.join('\n') || `there is no VM to ${verb}`;
+        printResult(options, results, [text, ...notes].join('\n'));
         if (results.some(({ result }) => result === 'failed' || result === 'pending'))
           process.exitCode = 1;
       },
@@ -100,6 +105,16 @@ async function allVms(client: AdminClient, isWanted: boolean): Promise<readonly 
   return vms
     .filter((each) => isWanted || each.survival?.isProtectionWanted)
     .map(({ name }) => name);
+}
+
+/** `--all` reaches only the VMs that exist. Says so, unless the setting treats later ones alike. */
+async function describeNewVms(client: AdminClient, isWanted: boolean): Promise<readonly string[]> {
+  const settings: readonly Setting[] = JSON.parse((await client.call('listSettings', { key: '' })).json);
+  // An agent of 0.4.0 lacks the setting.
+  const setting = settings.find(({ key }) => key === 'failover.protect');
+  if (setting === undefined || setting.value === isWanted) return [];
+  const state = isWanted ? 'are not protected' : 'are still protected';
+  return [`new VMs ${state}. To change that: dwcp config set failover.protect ${isWanted}`];
 }
 
 /** Returns the VMs by name, once their hosts' leases have followed, or the time is up. */

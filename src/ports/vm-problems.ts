@@ -7,6 +7,7 @@ export const VM_PROBLEM_CAUSES = [
   'arrivedDifferent',
   'outcomeUnknown',
   'leaseExpired',
+  'storageHangs',
   'unresponsive',
   'ioError',
   'panicked',

@@ -273,6 +273,8 @@ export interface VmHostServices {
   readonly isProcessAlive?:
     | ((process: Pick<GuestReference, 'pid' | 'startTicks'>) => boolean)
     | undefined;
+  /** Says which storage of a VM's process hangs, or null. Absent if VMs have no files. */
+  readonly findHungStorage?: (pid: number, done: Completion<string | null>) => void;
   /** Reports the progress of a process that is being killed, until the returned function is called. */
   readonly watchExitProgress?: (pid: number, onProgress: OnProgress) => () => void;
   /** Absent if all hosts have the same backing files. */

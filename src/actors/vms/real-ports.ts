@@ -11,6 +11,7 @@ import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files
 import { findMissingState } from '../../hypervisors/libvirt/real/firmware-state.ts';
 import { memoryGuest } from '../../hypervisors/memory/handle.ts';
 import { isAlive } from '../../hypervisors/process/control.ts';
+import { findHungStorage } from '../../hypervisors/process/hung-storage.ts';
 import { watchProgress } from '../../hypervisors/process/progress.ts';
 import {
   readTemplateFingerprints,
@@ -81,6 +82,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
         return handleFor(vm, spec).open({ dataDir, qemu, directUnderKvm, onProgress });
       }, done),
     isProcessAlive: isAlive,
+    findHungStorage: (pid, done) => completeFromPromise(() => findHungStorage(pid), done),
     watchExitProgress: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
     fingerprintBackingFiles: (spec, done) =>
       completeFromPromise(

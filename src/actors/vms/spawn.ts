@@ -83,6 +83,7 @@ import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
 import { type SpawnedFencing, spawnFencing } from './spawn-fencing.ts';
 import { HostStartChecks } from './start-checks.ts';
+import { storageWatchActor } from './storage-watch.ts';
 import { FailoverSuspender } from './suspension.ts';
 import { type HostWriters, spawnWriters } from './writers/writers.ts';
 
@@ -209,6 +210,8 @@ export class VmSubsystem {
         ? knowledge.protectionObstacleOf(vm)?.nvramNeighbor
         : undefined;
     host.spawn(coverageWatchActor(knowledge, dependencies.view, (vm) => this.isLeaseOverdue(vm)));
+    const { findHungStorage } = ports;
+    if (findHungStorage) host.spawn(storageWatchActor({ ...dependencies, findHungStorage }));
     const arrivalFacts = arrivalFactsOf(knowledge, ports);
     dependencies.view.shouldBootLostArrival = (vm, epoch) =>
       shouldBootLostArrival(vm, epoch, arrivalFacts);

@@ -7,6 +7,7 @@ import {
   idleVmsOf,
   type VmClaimResult,
 } from '../../protocols/recovery/claim-host.ts';
+import { urgencyOf } from '../../protocols/vms/urgency.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
@@ -26,7 +27,11 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
   await withAgent(options, async (client) => {
     const status = await client.status();
     const { node, owners } = status;
-    const vms = owners.flatMap(({ vm, owner }) => (owner === deadHost ? vm : []));
+    const rules = await client.rules();
+    const knowledge = { rules: () => rules };
+    const vms = owners
+      .flatMap(({ vm, owner }) => (owner === deadHost ? vm : []))
+      .sort((a, b) => urgencyOf(b, knowledge) - urgencyOf(a, knowledge));
     const idleVms = node === deadHost ? [] : idleVmsOf(status);
     const members = await client.groupMembers();
     if (vms.length === 0 && !members.some(({ host }) => host === deadHost))

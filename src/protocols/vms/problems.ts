@@ -26,6 +26,11 @@ export function vmProblemError(vm: string, host: string, cause: VmProblemCause):
         `"${vm}" is frozen on ${host} until its migration is decided`,
         `See on ${host}: dwcp migrations`,
       );
+    case 'storageHangs':
+      return problem(
+        `the storage of "${vm}" hangs on ${host}`,
+        `Check its file server or device. The logs of the agent and the kernel on ${host} say which`,
+      );
     case 'unresponsive':
       return problem(
         `"${vm}" hangs on ${host}: its process, or its libvirtd, does not answer`,

@@ -21,8 +21,12 @@ import { requireDirectoriesAvailable } from './host-needs.ts';
 import { filesToBoot } from './needed-files.ts';
 
 const CPU_CHECK_TIMEOUT_MS = 10_000;
+/** Failovers are rehearsed every few seconds, and each check of a CPU starts a QEMU. */
+const PASSED_CPU_CHECK_AGE_MS_MAX = 60_000;
 const ERROR_TEXT_LENGTH_MAX = 500;
 const QMP_QUIT_SCRIPT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
+
+const passedAtMsByCpuCheck = new Map<string, number>();
 
 /** Throws what a start would fail with. Changes nothing. */
 export async function checkBoot(
@@ -75,6 +79,8 @@ async function checkCpuAvailable(qemu: QemuBinary, args: readonly string[]): Pro
     ...accelerators.flatMap((name) => ['-accel', name.replaceAll(',', ',,')]),
     ...['-S', '-nodefaults', '-display', 'none', '-qmp', 'stdio'],
   ];
+  const check = JSON.stringify([qemu.binary, qemu.env, cpuCheckArgs]);
+  if (hasPassedRecently(check)) return;
   const execOptions = { env: { ...process.env, ...qemu.env }, timeout: CPU_CHECK_TIMEOUT_MS };
   const errorText = await new Promise<string>((resolve) => {
     const child = execFile(qemu.binary, cpuCheckArgs, execOptions, (error, _, stderr) =>
@@ -84,7 +90,7 @@ async function checkCpuAvailable(qemu: QemuBinary, args: readonly string[]): Pro
   });
   // Other complaints, such as one about firmware, may be due to the options that were left out.
   if (!/cpu|kvm|accel|features/i.test(errorText.split('\n').at(-1)?.replace(/^\S+/, '') ?? ''))
-    return;
+    return void passedAtMsByCpuCheck.set(check, performance.now());
   throw new DwcpError(
     'ERR_DWCP_INCOMPATIBLE',
     `the VM's CPU is not available (${errorText.slice(-ERROR_TEXT_LENGTH_MAX)})`,
@@ -92,6 +98,12 @@ async function checkCpuAvailable(qemu: QemuBinary, args: readonly string[]): Pro
       hint: 'Choose an accelerator and a CPU model that this host has. See: dwcp doctor',
     },
   );
+}
+
+function hasPassedRecently(check: string): boolean {
+  for (const [each, atMs] of passedAtMsByCpuCheck)
+    if (performance.now() - atMs > PASSED_CPU_CHECK_AGE_MS_MAX) passedAtMsByCpuCheck.delete(each);
+  return passedAtMsByCpuCheck.has(check);
 }
 
 function settingValuesOf(
