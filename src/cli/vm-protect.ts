@@ -109,7 +109,9 @@ async function allVms(client: AdminClient, isWanted: boolean): Promise<readonly 
 
 /** `--all` reaches only the VMs that exist. Says so, unless the setting treats later ones alike. */
 async function describeNewVms(client: AdminClient, isWanted: boolean): Promise<readonly string[]> {
-  const settings: readonly Setting[] = JSON.parse((await client.call('listSettings', { key: '' })).json);
+  const settings: readonly Setting[] = JSON.parse(
+    (await client.call('listSettings', { key: '' })).json,
+  );
   // An agent of 0.4.0 lacks the setting.
   const setting = settings.find(({ key }) => key === 'failover.protect');
   if (setting === undefined || setting.value === isWanted) return [];

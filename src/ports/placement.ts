@@ -322,7 +322,7 @@ export interface VmRules {
   readonly isPinned: boolean;
   /** The downtime limit for planned migrations; null means the agent's default. */
   readonly maxDowntimeMs: number | null;
-  /** Plans migrate urgent VMs first, and give them more of a shared uplink. */
+  /** Urgent VMs go first in plans, failovers and restarts, and get more of a shared uplink. */
   readonly priority: keyof typeof PRIORITY_WEIGHTS;
 }
 

@@ -42,6 +42,11 @@ export function openFdPathsOf(pid: number): readonly string[] | null {
   return readOrNull(() => readdirSync(directory))?.map((fd) => `${directory}/${fd}`) ?? null;
 }
 
+/** Empty if the process is gone. */
+export function threadIdsOf(pid: number): readonly number[] {
+  return nullOnError(() => readdirSync(`/proc/${pid}/task`))?.map(Number) ?? [];
+}
+
 /** The link targets of a process's descriptors. Empty when the process is gone. */
 export function descriptorLinks(pid: number): readonly string[] {
   return (openFdPathsOf(pid) ?? []).map(linkTargetOf);

@@ -4,11 +4,12 @@
  * and gets no greeting or has its commands garbled.
  */
 import { once } from 'node:events';
-import { readdirSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProcessIdentity } from '../process/control.ts';
+import { threadIdsOf } from '../process/find.ts';
 import { readStat } from '../process/stat.ts';
 
 export const READY_SOCKET_SUFFIX: string = '.ready';
@@ -72,17 +73,12 @@ export async function awaitStarted({ pid, startTicks }: ProcessIdentity): Promis
 }
 
 function isStarting(pid: number): boolean {
-  let threads: readonly string[];
-  try {
-    threads = readdirSync(`/proc/${pid}/task`);
-  } catch {
-    return false; // The connection attempt reports a process that is gone.
-  }
-  return threads.some((thread) => {
+  // The connection attempt reports a process that is gone.
+  return threadIdsOf(pid).some((thread) => {
     const stat = readStat(`/proc/${pid}/task/${thread}/stat`);
     if (stat?.state !== 'R' && stat?.state !== 'D') return false;
     // The main thread counts as starting while it is busy. Any other thread does only if it has
     // used no CPU time yet, because a working vCPU may never sleep.
-    return thread === String(pid) || stat.cpuTicks === 0;
+    return thread === pid || stat.cpuTicks === 0;
   });
 }

@@ -324,3 +324,18 @@ test('a virsh start is refused after a shutdown, a drain or a stop that comes wh
   assert.match(refusal({ ...known, isDrained: () => true }), /drained/);
   assert.match(refusal(ended('stopped').known), /was stopped while it was starting/);
 });
+
+test('an urgent VM is restarted first, but its failures do not starve the others', () => {
+  const scene = ended('hostDown');
+  scene.log.apply({ ...DEFINITION, key: `${VM_DEFINITION_PREFIX}y`, revision: 0, text: '{}' });
+  assert.ok(report(scene, run(scene, 'a', true, 'y'), 'hostDown', 'a', 'now', 'y'));
+  scene.setPriority('y', 'urgent');
+  const loop = new RestartLoop(scene.known, 0);
+  const order: string[] = [];
+  for (let nowUs = 0, vm = loop.step({ type: 'poll', nowUs })[0]?.vm ?? ''; order.length < 4; ) {
+    order.push(vm);
+    nowUs += 60 * SECOND;
+    vm = loop.step({ type: 'tried', vm, host: 'a', error, nowUs }).at(-1)?.vm ?? '';
+  }
+  assert.deepEqual(order, ['y', 'x', 'y', 'x']);
+});

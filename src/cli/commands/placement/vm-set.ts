@@ -32,7 +32,10 @@ export function addSetCommand(vm: Command): void {
     .option('--pinned', 'plans never migrate it')
     .option('--no-pinned', 'plans may migrate it again')
     .option('--max-downtime <ms>', 'downtime limit when a plan migrates it')
-    .option('--priority <class>', 'urgent, normal or background: the order of plans, failovers and restarts')
+    .option(
+      '--priority <class>',
+      'urgent, normal or background: the order of plans, failovers and restarts',
+    )
     .option(
       '--clear',
       'remove all earlier rules; otherwise an option replaces only rules of its kind',
