@@ -410,7 +410,7 @@ export class VmSubsystem {
       }
       case 'check':
         return runStepsWithoutClock(
-          this.startChecks.admit(vm, action.spec),
+          this.startChecks.admit(vm, action.spec, action.isRepeated),
           mapToInput(answer, (hasNoWarnings) => ({ type: 'admitted', hasNoWarnings })),
         );
       case 'findOtherWriters':

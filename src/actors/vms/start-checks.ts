@@ -41,10 +41,10 @@ export class HostStartChecks implements StartChecks {
    * Returns whether there are no warnings. The search for writers waits for the boot, because a
    * failover's owner is not fenced yet.
    */
-  *admit(vm: string, spec: StoredSpec): Steps<boolean> {
+  *admit(vm: string, spec: StoredSpec, isRepeated = false): Steps<boolean> {
     const problem = this.refusalOf(vm, spec) ?? loggedWriterRefusal(vm, spec, this.knowledge);
     if (problem !== null) throw problem;
-    yield* this.#checkDisks(vm, spec);
+    yield* this.#checkDisks(vm, spec, !isRepeated);
     if (spec.kind === 'libvirt') {
       const warnings = yield* call<readonly unknown[]>((done) =>
         this.#vms.domains.admit(vm, spec, done),
@@ -100,7 +100,7 @@ export class HostStartChecks implements StartChecks {
     }
   }
 
-  *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
+  *#checkDisks(vm: string, spec: StoredSpec, mayAskHome = true): Steps<void> {
     const { ports, volumes } = this.#dependencies;
     const { checkMounts, checkTpm } = ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
@@ -109,7 +109,8 @@ export class HostStartChecks implements StartChecks {
     attempt(() => this.#forgetAbortedCopies(vm));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (spec.kind === 'libvirt') yield* this.#vms.domains.refuseMissingState(vm, spec);
-    if (volumes) yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done));
+    if (volumes)
+      yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done, mayAskHome));
     yield* this.#refuseNewerOverlays(vm, spec);
   }
 

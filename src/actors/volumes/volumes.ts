@@ -87,8 +87,14 @@ export class HostVolumes {
     });
   }
 
-  checkVolumesBeforeBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
-    runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec), done);
+  /** Without `mayAskHome` it writes no probe, and knows only what it would know if the home were down. */
+  checkVolumesBeforeBoot(
+    vm: string,
+    spec: StoredSpec,
+    done: Completion<void>,
+    mayAskHome = true,
+  ): void {
+    runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec, mayAskHome), done);
   }
 
   refuseUnsafeReplicas(vm: string, spec: StoredSpec, done: Completion<void>): void {
@@ -202,9 +208,10 @@ export class HostVolumes {
   }
 
   /** A home that is down cannot prevent a start. */
-  *#checkVolumesBeforeBoot(vm: string, spec: StoredSpec): Steps<void> {
+  *#checkVolumesBeforeBoot(vm: string, spec: StoredSpec, mayAskHome: boolean): Steps<void> {
     yield* this.registry.checkVolumesBeforeBoot(vm, spec);
     yield* this.#refuseStaleReplicas(vm, spec);
+    if (!mayAskHome) return;
     const disksMissingFromLog =
       spec.kind === 'libvirt' ? this.registry.sharedDisksMissingFromLog(vm, spec) : null;
     const { self: host, links } = this.#dependencies;

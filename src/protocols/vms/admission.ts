@@ -122,6 +122,11 @@ export class CheckBoot extends Procedure<Phase, boolean> {
   #check(): VmEffects<boolean> {
     const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
     if (!spec.ok) return this.fail(spec.error);
-    return this.enter('checking', { type: 'check', spec: withConsent(spec.value, this.#terms) });
+    const { isRepeated } = this.#terms;
+    return this.enter('checking', {
+      type: 'check',
+      spec: withConsent(spec.value, this.#terms),
+      isRepeated,
+    });
   }
 }

@@ -134,8 +134,8 @@ export interface BootRequest extends BootConsent {
 
 export interface AdmitTerms extends BootConsent {
   /**
-   * A rehearsal asks again about the same definition, so the receiver does not catch up with the log,
-   * which costs an entry. A host of 0.4.0 does all the same.
+   * A rehearsal asks again about the same definition, so the receiver writes nothing: neither an
+   * entry to catch up with the log, nor a probe beside a disk. A host of 0.4.0 ignores this.
    */
   readonly isRepeated?: boolean | undefined;
 }
@@ -275,7 +275,7 @@ export type VmAction =
   /** Fails if another process writes to a disk of the domain, which runs here. */
   | { readonly type: 'findOtherWriters'; readonly spec: DomainSpec }
   /** Checks that this host could start a VM from `spec`. Answered by `admitted`. */
-  | { readonly type: 'check'; readonly spec: StoredSpec }
+  | ({ readonly type: 'check'; readonly spec: StoredSpec } & Pick<AdmitTerms, 'isRepeated'>)
   /** Has the embedder's program prepare for the VM. That holds until the procedure has ended. */
   | { readonly type: 'prepare'; readonly spec: StoredSpec }
   /**

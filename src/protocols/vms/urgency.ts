@@ -52,6 +52,7 @@ function vmsOfDeadHosts({ deadHosts, log }: HostKnowledge): readonly string[] {
 
 /** An agent that stops in good order ends its lease, and its protected VMs then stay where they are. */
 function awaitsFailover(vm: string, knowledge: HostKnowledge): boolean {
+  if (knowledge.log().suspension.byOperator !== null) return false;
   const hasMeans = knowledge.isProtected(vm)
     ? knowledge.log().hostLeases.covers(vm)
     : knowledge.canFailOver(vm);

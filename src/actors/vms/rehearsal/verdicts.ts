@@ -5,9 +5,11 @@
 
 import { z } from 'zod';
 import type { Clock } from '../../../ports/clock.ts';
+import { failoverRefusal } from '../../../protocols/vms/failover.ts';
 import { type HostKnowledge, trustsPeers } from '../../../protocols/vms/procedure.ts';
 import type { RehearsedVm } from '../../../protocols/vms/protection/survival.ts';
 import type { Verdicts } from '../../../protocols/vms/rehearsal/rehearse.ts';
+import type { DwcpError } from '../../../util/errors.ts';
 import { type Steps, tryCall } from '../../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../../consensus/shelf.ts';
 
@@ -41,8 +43,14 @@ export class RehearsalVerdicts {
     this.#shelf = new Shelf(dependencies, REHEARSAL_DOCUMENT_KIND);
   }
 
-  /** Null if the VM has not been in a rehearsal since it came to its host. */
+  /** Null if the VM has yet to be in a rehearsal on its present host. One that cannot fail over never is. */
   of(vm: string): RehearsedVm | null {
+    const rehearsed = this.#lastVerdictOf(vm);
+    const refusal = rehearsed === null ? failoverRefusal(vm, this.#knowledge) : null;
+    return refusal === null ? rehearsed : explained(vm, refusal);
+  }
+
+  #lastVerdictOf(vm: string): RehearsedVm | null {
     const owner = this.#knowledge.log().get(vm)?.owner ?? '';
     const logged = trustsPeers(this.#knowledge) ? this.#shelf.get(owner) : null;
     const verdicts = this.#ownByHost.get(owner)?.verdicts ?? logged;
@@ -91,7 +99,10 @@ function toDocument(verdicts: Verdicts): HostVerdicts {
     if (error === null) return { vm };
     if (++explainedCount > EXPLAINED_VMS_MAX)
       return { vm, reason: 'no host would run it', hint: 'See the other VMs of its host.' };
-    const hint = error.hint?.slice(0, TEXT_CHARS_MAX);
-    return { vm, reason: error.message.slice(0, TEXT_CHARS_MAX), hint };
+    return explained(vm, error);
   });
+}
+
+function explained(vm: string, { message, hint }: DwcpError): RehearsedVm {
+  return { vm, reason: message.slice(0, TEXT_CHARS_MAX), hint: hint?.slice(0, TEXT_CHARS_MAX) };
 }
