@@ -38,6 +38,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { runSteps, runStepsWithoutClock } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
 import { noAnswerError, PeerCalls, tellOrFail } from '../calls.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
@@ -96,6 +97,7 @@ export interface VmsDependencies
   readonly placement: SpawnedPlacement;
   readonly events: ClusterEvents;
   readonly bootCount: number;
+  readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners'>;
   readonly peers: { readonly own: HostPort | null; readonly isLargeCluster: boolean };
 }
 

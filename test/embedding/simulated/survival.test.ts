@@ -76,7 +76,7 @@ test('a rule that would keep a VM off is listed, also for a dead host, and its a
     await run(node, 'db1', 'host-1', APART);
     await soon(() => listed(node, ['db1']) === 'by fencing', 'host-2 is free');
     await run(node, 'db2', 'host-2', APART);
-    await soon(() => listed(node, ['db1']) === 'by fencing, at risk', 'no host is free', 3_000);
+    await soon(() => listed(node, ['db1']) === 'by fencing, at risk', 'no host is free', 600);
     cluster.kill('host-1');
     const problems = (): string => healthOf(node).problems.join();
     await soon(() => /will not fail over .* apart db/.test(problems()), 'no promise', 30_000);

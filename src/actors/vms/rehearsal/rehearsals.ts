@@ -35,7 +35,7 @@ export interface RehearsalDependencies extends ShelfDependencies {
 const PAUSE_PER_LINKED_HOST_US = 250_000;
 const PAUSE_PER_OTHER_HOST_US = 1_000_000;
 /** So placement takes at most 2 % of the agent's time. */
-const PAUSE_PER_COMPUTING_TIME = 50;
+export const PAUSE_PER_COMPUTING_TIME = 50;
 /** Each start of a round of failovers would otherwise ask again about the same urgent VMs. */
 const ANSWERS_FOR_STARTS_AGE_US = 5_000_000;
 
@@ -51,7 +51,7 @@ export class Rehearsals {
     this.verdicts = new RehearsalVerdicts(dependencies, dependencies.knowledge);
   }
 
-  /** Brings the verdicts up to date. Returns how long this host must pause before the next round. */
+  /** Brings the verdicts up to date. Returns the pause that this round has earned. */
   *round(): Steps<number> {
     const { knowledge } = this.#dependencies;
     const deaths = deathsToRehearse(knowledge);
