@@ -2,18 +2,26 @@ import { DwcpError } from '../../util/errors.ts';
 
 const SEEDS_MAX = 10_000_000;
 
-/** Parses one seed (`7`) or an inclusive range (`1..200`). */
+/** Parses seeds (`7`) and inclusive ranges (`1..200`), separated by commas. A repeated seed counts once. */
 export function parseSeeds(text: string): readonly number[] {
+  const seeds = new Set<number>();
+  for (const part of text.split(',')) {
+    for (const seed of parseRange(part, SEEDS_MAX - seeds.size)) seeds.add(seed);
+  }
+  return [...seeds];
+}
+
+function parseRange(text: string, countMax: number): readonly number[] {
   const match = /^(\d+)(?:\.\.(\d+))?$/.exec(text);
   const first = Number(match?.[1]);
   const last = Number(match?.[2] ?? match?.[1]);
   const count = last - first + 1;
-  if (!Number.isSafeInteger(last) || !(count >= 1 && count <= SEEDS_MAX)) {
+  if (!Number.isSafeInteger(last) || !(count >= 1 && count <= countMax)) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
       `"${text}" is not a seed or a range of seeds for the simulator's random numbers`,
       {
-        hint: `Give a number, or two such as 1..200, at most ${SEEDS_MAX} seeds.`,
+        hint: `Give a number, a range such as 1..200, or a list such as 7,20..30, with at most ${SEEDS_MAX} seeds.`,
       },
     );
   }

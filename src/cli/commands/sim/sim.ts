@@ -72,7 +72,7 @@ function addRunCommand(sim: Command): void {
   const example = 'dwcp sim run register --seeds 1..200 --check-determinism';
   addCommand(sim, 'run <scenario>', 'run one seed or many; exits 1 when one fails', example)
     .option('--seed <n>', 'one seed')
-    .option('--seeds <a..b>', 'a range of seeds, both ends included')
+    .option('--seeds <a..b>', 'a range of seeds, both ends included, or a list such as 7,20..30')
     .option('--shard <i/n>', 'only the i-th of n parts of the range')
     .option('--workers <n>', 'threads (default: one per core)')
     .option('--check-determinism', 'run every seed twice and compare every event')
