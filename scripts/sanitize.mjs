@@ -1,6 +1,6 @@
 // Builds the engine and its fuzzers with sanitizers and runs them for a bounded time each.
 // Usage: node scripts/sanitize.mjs [--seconds N] [NAME-PART...]
-// They start from the commit's seed, or from DWCP_SEED.
+// They start from the seed that .ci/seed prints, or from DWCP_SEED.
 import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';

@@ -4,7 +4,7 @@
 // `--except A,B` leaves out the files whose path contains A or B. `--except-listed FILE` and `--only-listed FILE` take
 // a JSON object whose keys are source paths. `--list` prints the selected files and runs nothing.
 // Tests that need a lab or libvirt run only when named or listed, and never with `--no-labs`.
-// Random tests start from the commit's seed, or from DWCP_SEED.
+// Random tests start from the seed that .ci/seed prints, or from DWCP_SEED.
 // When DWCP_ALLOWED_SKIPS names a list, a skipped test that is not in it fails the run: see test-skips.mjs.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';

@@ -19,6 +19,8 @@ export interface MuseumOptions {
   readonly ranges: readonly number[];
   /** Seeds per range. A bug not found within these seeds counts as missed in that range. */
   readonly seedsMax: number;
+  /** Seeds to try before those of a range. A measurement gives none. */
+  readonly likelySeeds?: (bug: Bug) => readonly number[];
   readonly workers: number;
   readonly commit: string;
   /** Time limit for the search for one bug, over all its ranges. Null means no limit. */
@@ -188,7 +190,7 @@ async function searchRanges(
       finds.push({
         range,
         seed,
-        seeds: seed - range * RANGES_APART,
+        seeds: tried[ranges.indexOf(range)] ?? 0,
         checker: violation?.checker ?? '',
         message: violation?.message ?? '',
         shrunk: smaller.find((each) => each.seed === seed) ?? null,
@@ -213,16 +215,17 @@ interface Search {
 /** Finds the first seed of the range that fails with the bug planted and passes without it. */
 async function search(bug: SearchedBug, range: number, context: Search): Promise<SeedRun | null> {
   const { buggy, clean, cleanFails, options } = context;
-  const last = range * RANGES_APART + options.seedsMax;
-  for (let from = range * RANGES_APART + 1; from <= last; ) {
-    const jobs = Array.from(
-      { length: last + 1 - from },
-      (_, index): SeedJob => ({ kind: 'seed', seed: from + index }),
-    );
+  const ofRange = Array.from(
+    { length: options.seedsMax },
+    (_, at) => range * RANGES_APART + at + 1,
+  );
+  let untried = [...new Set([...(options.likelySeeds?.(bug) ?? []), ...ofRange])];
+  while (untried.length > 0) {
+    const jobs = untried.map((seed): SeedJob => ({ kind: 'seed', seed }));
     const failed: SeedRun[] = [];
     await buggy.run<SeedJob, SeedRun>(jobs, (run) => {
       context.tried += 1;
-      options.onSeed(bug, run.report.seed - range * RANGES_APART);
+      options.onSeed(bug, context.tried);
       if (!run.report.ok) failed.push(run);
       return run.report.ok && performance.now() < context.endMs;
     });
@@ -231,7 +234,7 @@ async function search(bug: SearchedBug, range: number, context: Search): Promise
     const { seed } = run.report;
     if (await clean.passes(bug.scenario, seed)) return run;
     cleanFails.push(seed);
-    from = seed + 1;
+    untried = untried.slice(untried.indexOf(seed) + 1);
   }
   return null;
 }

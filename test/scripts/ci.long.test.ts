@@ -127,7 +127,8 @@ test('the full CI run includes every command of the CI gate, or a more thorough 
 
 test('the gate and the full run have seeds of every scenario, and fail when one of them fails', () => {
   const scenarios = readdirSync(join(checkout, 'sim/scenarios')).map((name) => parse(name).name);
-  for (const { status, said } of [gate('*run?raft*'), gate('*run?raft*', 'full', 'seeds')]) {
+  for (const argv of [[], ['full', 'seeds'], ['full', 'fresh-seeds']]) {
+    const { status, said } = gate('*run?raft*', ...argv);
     assert.equal(status, 1);
     assert.deepEqual(said.match(/(?<=^ran .* sim run )\S+/gm)?.sort(), scenarios.sort());
   }
@@ -241,14 +242,21 @@ test('a change runs the stages that cover it and the bugs that name its files, a
   assert.equal(run(root, ['.ci/run', 'changed', 'no-such-commit']).status, 2);
 });
 
-test("the gate's seeds change with the code, and neither with the docs nor from run to run", () => {
+test("fresh seeds change with the code, and neither with the docs nor from run to run; the gate's never do", () => {
   const { root, commit } = clone();
-  const seeds = () => run(root, ['.ci/seeds', 'gate']).said;
-  const first = seeds();
+  const seedOfTests = (DWCP_CI: string) => run(root, ['.ci/seed'], { DWCP_CI }).said;
+  const fixed = () => [run(root, ['.ci/seeds', 'gate']).said, seedOfTests('gate'), seedOfTests('')];
+  const fresh = () => [
+    run(root, ['.ci/seeds', 'fresh']).said,
+    seedOfTests('changed'),
+    seedOfTests('full'),
+  ];
+  const [firstFixed, firstFresh] = [fixed(), fresh()];
   commit('touch docs/page.md');
-  assert.equal(seeds(), first);
+  assert.deepEqual(fresh(), firstFresh);
   commit('touch code.ts');
-  assert.notEqual(seeds(), first);
+  assert.deepEqual(fixed(), firstFixed);
+  for (const [at, each] of fresh().entries()) assert.notEqual(each, firstFresh[at]);
 });
 
 test('the CI gate runs every stage, regardless of the saved results of a full run', () => {

@@ -1,2 +1,2 @@
-/** The seed of random tests. The test runner takes it from the commit, so that a commit passes or fails on every run alike. */
+/** The seed of random tests. It is fixed, except in `.ci/run changed` and `.ci/run full`: see `.ci/seed`. */
 export const seed: number = Number(process.env['DWCP_SEED'] ?? 1);
