@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ClusterEvent } from '../../src/ports/events.ts';
 import { dwcp, followDwcp } from '../recovery/command-line.ts';
-import { settled, startCluster } from '../util/cluster.ts';
+import { clientOf, settled, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
 const VM = 'my web';
@@ -32,7 +32,10 @@ test('the history tells why a VM is where it is, on any host and after every age
   await cluster.restart('c');
   await settled(cluster);
   await run('c', 'vm stop VM --force');
-  assert.match(await run('b', 'vm show VM'), /stopped\n +stopped on a by c\nhost +none; last on a/);
+  assert.match(
+    await run('b', 'vm show VM'),
+    /stopped\n +stopped on a by c: it was forced off\nhost +none; last on a/,
+  );
   await run('b', 'vm start VM --on a');
   await until(async () => /started on a +b\n$/.test(await run('a', 'events VM -n 1')), 'the start');
   await cluster.crash('a');
@@ -41,8 +44,12 @@ test('the history tells why a VM is where it is, on any host and after every age
     'a is down',
   );
 
+  await until(async () => / a +went down/.test(await run('b', 'events')), 'that is recorded');
+  const { json } = await clientOf(cluster, 'b').call('listEvents', {});
+  assert.doesNotMatch(json, /hostDown/, 'the command of 0.4.0 would fail on this kind');
+
   const story =
-    /defined\n.*started on a +c\n.*migrated a -> b +b\n.*migrated b -> a +a \(plan \w+\) +draining b\n.*stopped on a +c\n.*started on a +b\n/;
+    /defined\n.*started on a +c\n.*migrated a -> b +b\n.*migrated b -> a +a \(plan \w+\) +draining b\n.*stopped on a +c +it was forced off\n.*started on a +b\n/;
   assert.match(await run('c', 'events VM'), story);
   const { events }: { events: ClusterEvent[] } = JSON.parse(await run('b', 'events -n all --json'));
   assert.ok(events.some(({ kind, host, by }) => kind === 'drain' && host === 'b' && by === 'a'));

@@ -1,10 +1,12 @@
 /** Loads what a node has stored: its VMs and migrations, its peers and its cluster's log. */
 
+import type { HostJournal } from '../../protocols/events/journal.ts';
 import { succeeded } from '../../util/errors.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { mayHaveUnrecordedStops, upgradeDataDirectory } from '../compat/data-directory.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
+import { readJournal } from '../events/journal-store.ts';
 import {
   PeerAddressBook,
   readStoredPeers,
@@ -17,6 +19,7 @@ import type { SpawnNodeDependencies, SpawnNodeOptions } from './spawn-options.ts
 
 export interface LoadedNodeState {
   readonly endReports: VmEndReports | null;
+  readonly journal: HostJournal | null;
   readonly recovery: RecoveredNodeState;
   readonly group: OpenedGroup;
   readonly peers: PeerAddressBook;
@@ -52,5 +55,6 @@ export function* loadNodeState(
   const group = yield* openGroup({ ...dependencies, host: id }, voters, engine);
   const { bootCount, cluster } = group.boot;
   if (mayHaveUnrecordedStops(bootCount, cluster.history)) endReports?.markAllEndsUnexplained();
-  return { recovery, group, peers, endReports };
+  const journal = yield* readJournal(storage);
+  return { recovery, group, peers, endReports, journal };
 }

@@ -11,6 +11,8 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
+import type { OverdueVm } from '../../protocols/events/pauses.ts';
+import { hasHostRestarted } from '../../protocols/events/presence.ts';
 import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
@@ -22,6 +24,7 @@ import type { OpenedGroup } from '../era/open.ts';
 import { type SpawnedGroup, type SpawnGroupOptions, spawnGroup } from '../era/spawn.ts';
 import { ClusterEvents } from '../events/cluster-events.ts';
 import { EventNotes } from '../events/notes.ts';
+import { historyWatchActor } from '../events/watch.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { ListeningPorts } from '../link/options.ts';
 import type { LinkReport } from '../link/reports.ts';
@@ -102,14 +105,14 @@ function spawnActors(
   opened: LoadedNodeState,
   done: Completion<SpawnedNode>,
 ): void {
-  const { peers, endReports } = opened;
+  const { peers, endReports, journal } = opened;
   const view = recoveredView(opened.recovery);
   const links = new PeerLinks();
   const { bootCount, formerIdentity } = opened.group.boot;
   const electionMs = options.group?.electionMs ?? NODE_DEFAULTS.electionMs;
-  const notes = new EventNotes(view.causes, dependencies.wallMs);
-  if (endReports)
-    endReports.noteOf = (vm, ending) => notes.ofRunEnd(vm, ending, view.shutdownStage !== null);
+  const isNewBoot = journal !== null && hasHostRestarted(journal, endReports?.bootId ?? '');
+  const notes = new EventNotes(view.causes, dependencies.wallMs, isNewBoot);
+  if (endReports) endReports.noteOf = (vm, ending) => notes.ofRunEnd(vm, ending);
   const addNote = notes.addTo.bind(notes);
   const groupDependencies = { ...dependencies, flags: view.flags, electionMs, addNote };
   const spawnedGroup = spawnConsensusGroup(host, options, groupDependencies, opened.group, links);
@@ -130,7 +133,11 @@ function spawnActors(
     view,
     random: dependencies.random,
   };
-  const events = new ClusterEvents({ ...commonDependencies, wallMs: dependencies.wallMs });
+  const events = new ClusterEvents({
+    ...commonDependencies,
+    wallMs: dependencies.wallMs,
+    unsent: journal?.unsent ?? [],
+  });
   const overrides = overridesIn(options);
   const settings = new ClusterSettings({ ...commonDependencies, electionMs }, overrides);
   view.configuration = reportedConfiguration(overrides, options.fencing ?? {});
@@ -154,6 +161,7 @@ function spawnActors(
     recovery: opened.recovery,
     isDefined: (vm: string): boolean => vms.knowledge.isDefined(vm),
     isLeaseOverdue: (vm: string): boolean => vms.isLeaseOverdue(vm),
+    reportEvent: events.report.bind(events),
     isBeingAdopted: (vm: string): boolean => adoption.opening.has(vm),
     checkRules: (...args: Parameters<NodeActorOptions['checkRules']>): void =>
       checkRules(self, placement, ...args),
@@ -238,6 +246,9 @@ function spawnActors(
     lastKnownSettings: () => settings.lastKnown().effective,
     warn,
   });
+  const overdueVms = (): ReadonlyMap<string, OverdueVm> => vms.overdueVms();
+  const watched = { events, endReports, storage, journal, electionMs, overdueVms };
+  host.spawn(historyWatchActor({ ...commonDependencies, ...watched }));
   const addressSync = new HostAddressSync({ self: options.id, log, ownership, peers });
   const isConnected = (peer: string): boolean => view.links.has(peer) || onDemandLinks.isIdle(peer);
   const healthOf = (host: string): HostHealth => view.unhealthyHosts.get(host) ?? 'alive';
@@ -365,6 +376,7 @@ function spawnNodeActor(
     | 'hasChangedCluster'
     | 'isDefined'
     | 'isLeaseOverdue'
+    | 'reportEvent'
     | 'isBeingAdopted'
     | 'checkRules'
     | 'stoppedVms'

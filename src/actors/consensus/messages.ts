@@ -75,6 +75,8 @@ export interface ReplicaStatus {
   readonly phase: 'loading' | 'running' | 'halted';
   readonly role: Role;
   readonly term: number;
+  /** This replica has voted in `term`. Absent for an engine without elections. */
+  readonly hasVoted?: boolean;
   /** Null while no leader is known. */
   readonly leader: string | null;
   readonly voters: readonly string[];

@@ -7,8 +7,10 @@ import type { GroupMove } from '../../ports/placement.ts';
 import { clusterMoves } from '../../protocols/events/moves.ts';
 import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
+import { hideSecrets } from '../definitions/secrets.ts';
 import type { Causes } from '../view/causes.ts';
 import type { NodeView } from '../view/view.ts';
+import { EventOutbox } from './outbox.ts';
 
 interface EventsDependencies {
   readonly self: string;
@@ -16,21 +18,26 @@ interface EventsDependencies {
   readonly ownership: Pick<Ownership, 'propose'>;
   readonly view: NodeView;
   readonly wallMs: () => number;
+  /** The reports that the agent before this one could not send. */
+  readonly unsent: readonly EventNote[];
 }
-
-/** Reports that wait for a quorum must not fill the queue that a VM's commands need. */
-const PENDING_REPORTS_MAX = 64;
 
 export class ClusterEvents {
   readonly causes: Causes;
+  readonly outbox: EventOutbox;
+  /** Has the history's actor look at this host before its next poll is due. */
+  lookNow: () => void = () => {};
+  isAgentStopping = false;
   readonly #dependencies: EventsDependencies;
   readonly #listeners = new Set<() => void>();
-  #pendingReportCount = 0;
 
   constructor(dependencies: EventsDependencies) {
-    const { self, applied, view } = dependencies;
+    const { self, applied, ownership, view, unsent } = dependencies;
     this.#dependencies = dependencies;
     this.causes = view.causes;
+    const isKnownToLog = ({ kind = 'start' }: EventNote): boolean | null =>
+      applied.hasCaughtUp ? applied.machine.format.eventKinds.includes(kind) : null;
+    this.outbox = new EventOutbox(self, ownership, isKnownToLog, unsent);
     let announcedId = 0;
     applied.entryListeners.push(() => {
       if (announcedId === this.lastId) return;
@@ -68,14 +75,20 @@ export class ClusterEvents {
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Records a failure, or an act outside the log. Unlike other events, it is lost if this agent dies. */
+  /** Records what no command does, at once or when this host has a quorum again. */
   report(note: EventNote): void {
-    const { self: host, ownership } = this.#dependencies;
-    if (!this.isKept || this.#pendingReportCount >= PENDING_REPORTS_MAX) return;
-    this.#pendingReportCount += 1;
-    ownership.propose([{ type: 'report', host, event: note }], null, () => {
-      this.#pendingReportCount -= 1;
-    });
+    const detail = note.detail ? hideSecrets(note.detail) : null;
+    this.outbox.add({ ...note, atMs: note.atMs || this.nowMs(), detail });
+  }
+
+  /** Lets the next agent tell a stop from a crash. */
+  onAgentStopping(): void {
+    this.isAgentStopping = true;
+    this.lookNow();
+  }
+
+  nowMs(): number {
+    return Math.max(0, Math.round(this.#dependencies.wallMs()));
   }
 
   /** A migration may end before the log has heard of it, as in the queue, or fail after its commit. */

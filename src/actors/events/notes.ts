@@ -3,6 +3,7 @@
 import type { EventNote } from '../../ports/events.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { RunEnding } from '../../ports/ownership/wanted.ts';
+import { END_REASONS } from '../../protocols/events/reasons.ts';
 import type { BootAction, HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { lastRunEnd } from '../../protocols/vms/restart/wanted.ts';
 import { hideSecrets } from '../definitions/secrets.ts';
@@ -12,8 +13,11 @@ import type { Causes, KnownCause } from '../view/causes.ts';
 export class EventNotes {
   readonly #causes: Causes;
   readonly #wallMs: () => number;
+  readonly #hasHostRestarted: boolean;
 
-  constructor(causes: Causes, wallMs: () => number) {
+  /** `hasHostRestarted` since the agent before this one ran. */
+  constructor(causes: Causes, wallMs: () => number, hasHostRestarted = false) {
+    this.#hasHostRestarted = hasHostRestarted;
     this.#causes = causes;
     this.#wallMs = wallMs;
   }
@@ -31,11 +35,9 @@ export class EventNotes {
   }
 
   /** Made when the VM ends, because its report may wait long for a quorum. */
-  ofRunEnd(vm: string, ending: RunEnding, isHostShuttingDown: boolean): EventNote {
+  ofRunEnd(vm: string, ending: RunEnding): EventNote {
     const atMs = this.#nowMs();
     if (ending === 'stopped') return { atMs, via: 'agent', ...this.#causes.find('stop', vm) };
-    if (ending === 'hostDown' && isHostShuttingDown)
-      return { atMs, via: 'agent', reason: 'its host shut down' };
     return { atMs, ...NOTE_BY_ENDING[ending] };
   }
 
@@ -61,8 +63,7 @@ export class EventNotes {
       case 'claim':
         return this.#causeOfClaim(command.vm, command.operator);
       case 'ended':
-        // An end that the agent finds as it starts has no note yet.
-        return command.event?.atMs ? {} : this.ofRunEnd(command.vm, command.ending, false);
+        return command.event?.atMs ? {} : this.#ofEndFoundAtStart(command.vm, command.ending);
       case 'suspend':
         return this.#causes.of(
           command.isSuspended ? 'failoverSuspension' : 'failoverResumption',
@@ -77,6 +78,12 @@ export class EventNotes {
       default:
         return null;
     }
+  }
+
+  #ofEndFoundAtStart(vm: string, ending: RunEnding): EventNote {
+    const note = this.ofRunEnd(vm, ending);
+    const isWithHost = ending === 'hostDown' && this.#hasHostRestarted;
+    return isWithHost ? { ...note, reason: END_REASONS.withHost } : note;
   }
 
   #causeOfClaim(vm: string, operator: string): EventNote {
@@ -107,13 +114,13 @@ export function causeOfUnaskedBoot(
 
 const RESTART_REASON_BY_ENDING: Partial<Record<RunEnding, string>> = {
   fenced: 'its start after the failover had failed',
-  hostDown: 'it had ended with its host',
+  hostDown: 'it had been interrupted',
   crashed: 'it had crashed',
 };
 
 const NOTE_BY_ENDING: Readonly<Record<Exclude<RunEnding, 'stopped'>, EventNote>> = {
   fenced: {},
-  hostDown: { via: 'agent', reason: 'it ended with its host, or while no agent watched it' },
+  hostDown: { via: 'agent', reason: END_REASONS.unwatched },
   unexplained: { via: 'guest', reason: 'its process ended: it shut down, crashed or was killed' },
   shutDown: { via: 'guest', reason: 'it shut down, or was ended through its hypervisor' },
   crashed: { via: 'guest', reason: 'it crashed, or its process was killed' },

@@ -2,13 +2,14 @@
 
 import type { Guest, GuestReference, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
+import { END_REASONS } from '../../protocols/events/reasons.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { GuestRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { runStepsWithoutClock, startCall } from '../../util/steps.ts';
 import type { ReceivedGuest } from '../migration/destination-options.ts';
 import { encodeRecordValue } from '../migration/records.ts';
-import { reportExit } from './custody/exits.ts';
+import { reasonOfEndAtShutdown, reportExit } from './custody/exits.ts';
 import { migratedAwayFault } from './custody/migrated-away.ts';
 import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
 import { VmRunReporter } from './custody/run-reports.ts';
@@ -174,7 +175,7 @@ export class GuestTable {
     const { epoch } = managed;
     const { endReports, offRecords, storage } = this.#options;
     if (type === 'released') endReports?.addStopWithoutProcess(name, epoch, { kind: 'release' });
-    else endReports?.add(name, epoch, 'stopped');
+    else endReports?.add(name, epoch, 'stopped', managed.endReason);
     const next = this.#unregisterLater(name, epoch, context, { type, done: () => done(outcome) });
     if (type === 'killed') return this.#recordStop(managed, next, context);
     context.effect(() => {
@@ -434,9 +435,10 @@ export class GuestTable {
   killUnownedCopy(name: string, context: NodeContext, done: () => void = () => {}): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
-    const { guest } = managed;
+    const { guest, epoch } = managed;
     this.forget(name);
     context.effect(() => {
+      this.#options.reportEvent({ kind: 'kill', vm: name, epoch, reason: END_REASONS.takeover });
       guest.kill((outcome) => {
         if (outcome.ok) return this.#options.storage.remove(`guest/${name}`, done);
         reportFault(this.#options, outcome.error);
@@ -476,7 +478,7 @@ export class GuestTable {
     const { name } = guest.reference;
     const { endReports, view, log } = this.#options;
     log({ vm: name }, "has stopped for the host's shutdown");
-    endReports?.add(name, epoch, 'hostDown');
+    endReports?.add(name, epoch, 'hostDown', reasonOfEndAtShutdown(managed, this.#options));
     const next = view.waitsForFencing(name)
       ? () => {}
       : this.#unregisterLater(name, epoch, context);

@@ -24,6 +24,8 @@ export interface ManagedGuest {
   isStopping?: true;
   /** The guest is shutting down with this host. If it migrated now, it would stay off. */
   isShuttingDownWithHost?: true;
+  /** How this agent last tried to end the VM, in the words of the history. */
+  endReason?: string;
   /**
    * True if the log confirmed this host as owner while the VM was migrating. The VM could not be
    * resumed then, so it may still have to be resumed if the migration fails.

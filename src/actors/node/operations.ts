@@ -1,5 +1,6 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, resume, release. */
 
+import { END_REASONS, reasonOfStop } from '../../protocols/events/reasons.ts';
 import { differenceError } from '../../protocols/migration/difference.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
@@ -178,14 +179,16 @@ export class OperatorCommands {
     const ends = isHostShutdown ? null : this.#dependencies.options.endReports;
     if (isHostShutdown) managed.isShuttingDownWithHost = true;
     else managed.isStopping = true;
+    const reason = reasonOfStop(force, isHostShutdown === true);
+    managed.endReason = reason;
     // The guest may outlive this agent, and the next one must not take its end for a loss.
     const onPowerButtonPressed: Completion<void> = (outcome) =>
       outcome.ok && ends
-        ? ends.add(guestName, epoch, 'stopped', () => done(outcome))
+        ? ends.add(guestName, epoch, 'stopped', reason, () => done(outcome))
         : done(outcome);
     const { vmm } = guest;
     if (!force && vmm) return context.effect(() => vmm.powerOff(onPowerButtonPressed));
-    ends?.add(guestName, epoch, 'stopped');
+    ends?.add(guestName, epoch, 'stopped', reason);
     const { options } = this.#dependencies;
     if (options.view.problems.has(guestName, 'ioError'))
       context.effect(() => reportFault(options, lostWriteError(guestName)));
@@ -236,6 +239,7 @@ export class OperatorCommands {
     if (difference !== null)
       return refuse(differenceError(name, this.#dependencies.options.id, 'arrived'));
     managed.isShuttingDownWithHost = true;
+    managed.endReason = END_REASONS.savedAtShutdown;
     context.effect(() => saver.save(done));
   }
 

@@ -1,5 +1,6 @@
 /** The dependencies of the node's actor, and the reporting of faults. */
 
+import type { EventNote } from '../../ports/events.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { MigrateOptions } from '../../ports/migration.ts';
@@ -30,6 +31,8 @@ export interface NodeActorOptions extends MigrationHostSettings {
   readonly isDefined: (vm: string) => boolean;
   /** Whether this host's lease has run out for the VM, so that the guard may have killed it. */
   readonly isLeaseOverdue: (vm: string) => boolean;
+  /** Tells the cluster's history. */
+  readonly reportEvent: (note: EventNote) => void;
   readonly isBeingAdopted: (vm: string) => boolean;
   /** Fails if the VM's placement rules forbid the migration. It may complete at once. */
   readonly checkRules: (vm: string, options: MigrateOptions, done: Completion<void>) => void;

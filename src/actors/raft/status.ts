@@ -64,6 +64,7 @@ export class ReplicaStatusReporter {
       phase,
       role: raft.role,
       term: raft.term,
+      hasVoted: raft.vote !== null,
       leader: leader === null ? null : this.hostOf(leader),
       voters,
       missing,

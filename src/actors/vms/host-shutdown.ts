@@ -13,6 +13,7 @@ import {
 } from '../../protocols/vms/host-shutdown.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
+import type { ClusterEvents } from '../events/cluster-events.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
@@ -25,6 +26,7 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
   readonly self: string;
   readonly lastKnownSettings: () => SettingValues;
   readonly view: NodeView;
+  readonly events: Pick<ClusterEvents, 'lookNow'>;
   readonly node: ActorRef<NodeMessage>;
   readonly adoption: VmAdopter;
   readonly ownership: Ownership;
@@ -87,9 +89,10 @@ class ShutdownActor {
     const effects = core.step(message.type === 'settled' ? 'settled' : this.#poll(context));
     const { progress } = core;
     const finalPhase = this.#isPowerOff ? 'poweringOff' : 'rebooting';
-    context.effect(() =>
-      this.#dependencies.view.announceShutdown(progress.isOver ? finalPhase : 'stoppingVms'),
-    );
+    context.effect(() => {
+      this.#dependencies.view.announceShutdown(progress.isOver ? finalPhase : 'stoppingVms');
+      if (progress.isOver) this.#dependencies.events.lookNow();
+    });
     for (const effect of effects) this.#perform(effect, context);
     if (message.type === 'prepare') context.effect(() => message.done(succeeded(progress)));
   }

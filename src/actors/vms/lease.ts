@@ -3,6 +3,7 @@
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guard, GuardedVm, Watchdog } from '../../ports/guard.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
+import type { OverdueVm } from '../../protocols/events/pauses.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import {
   type HolderEffect,
@@ -12,6 +13,7 @@ import {
 import type { LocalVm } from '../../protocols/vms/protection/leased-vms.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
+import type { ClusterEvents } from '../events/cluster-events.ts';
 import { schedulePoll } from '../host/poll.ts';
 import { receive } from '../host/receive.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
@@ -28,6 +30,7 @@ export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
   readonly suspender: FailoverSuspender;
+  readonly events: Pick<ClusterEvents, 'lookNow'>;
 }
 
 type WithoutTime<Input> = Input extends unknown ? Omit<Input, 'nowUs'> : never;
@@ -54,6 +57,7 @@ export interface SpawnedLease {
   readonly actor: ActorRef<LeaseMessage>;
   /** Whether the lease has run out for the VM, so that the guard may have killed it. */
   readonly isOverdue: (vm: string) => boolean;
+  readonly overdueVms: () => ReadonlyMap<string, OverdueVm>;
 }
 
 export function spawnLease(host: ActorHost, dependencies: LeaseDependencies): SpawnedLease {
@@ -70,7 +74,11 @@ export function spawnLease(host: ActorHost, dependencies: LeaseDependencies): Sp
     initialState: (context) => new LeaseActor(dependencies, holder, context),
     behavior: receive,
   });
-  return { actor, isOverdue: (vm) => holder.isOverdue(vm, guard.nowUs()) };
+  return {
+    actor,
+    isOverdue: (vm) => holder.isOverdue(vm, guard.nowUs()),
+    overdueVms: () => holder.overdueVms(guard.nowUs()),
+  };
 }
 
 class LeaseActor {
@@ -105,6 +113,9 @@ class LeaseActor {
     if (message.type === 'watched') this.#showGuard(message.outcome, context);
     for (const effect of this.#holder.step({ ...message, nowUs: guard.nowUs() }))
       this.#perform(effect, context);
+    // A pause may be over, or this agent gone, before the history's next poll.
+    if (this.#holder.overdueVms(guard.nowUs()).size > 0)
+      context.effect(() => this.#dependencies.events.lookNow());
     if (this.#holder.isReleased)
       for (const done of this.#releaseWaiters.splice(0))
         context.effect(() => done(succeeded(undefined)));

@@ -9,6 +9,7 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { VmSurvival } from '../../ports/vms.ts';
+import type { OverdueVm } from '../../protocols/events/pauses.ts';
 import { leaseLostError } from '../../protocols/ownership/guards.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
@@ -265,6 +266,7 @@ export class VmSubsystem {
    * them. If the quorum goes with this host, the other hosts end their leases too.
    */
   releaseLease(done: Completion<void>): void {
+    this.#dependencies.events.onAgentStopping();
     const lease = this.#lease;
     if (lease === null) return done(succeeded(undefined));
     const release = (released: Completion<void>): void =>
@@ -280,6 +282,10 @@ export class VmSubsystem {
 
   get clock(): Clock {
     return this.#dependencies.clock;
+  }
+
+  overdueVms(): ReadonlyMap<string, OverdueVm> {
+    return this.#lease?.overdueVms() ?? new Map();
   }
 
   isLeaseOverdue(vm: string): boolean {

@@ -11,6 +11,7 @@ import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { OwnershipCommand, VmOwnership } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readEventNote, writeEventNote } from './event-codec.ts';
+import { recordObservation } from './event-observations.ts';
 import type { EventTable } from './event-table.ts';
 import { isFailoverOperator } from './host-leases.ts';
 import type { WantedVmStates } from './wanted.ts';
@@ -108,6 +109,7 @@ export class EventRecorder {
   onReported({ host, event: note = {} }: Command<'report'>): void {
     const { kind, result = 'done', vm, migrationId } = note;
     if (kind === 'arrival') return this.#onArrived(host, note);
+    if (recordObservation(this.#state.events, note, host)) return;
     if (result === 'done' && kind !== 'fencing' && kind !== 'agentStart') return;
     const events = this.#state.events.about(note);
     if (migrationId) {

@@ -85,6 +85,7 @@ export async function startTestNode(
       ownership,
       offRecords,
       isDefined: () => false,
+      reportEvent: () => {},
       isLeaseOverdue: () => false,
       isBeingAdopted: () => false,
       checkRules: (_vm, _options, done) => done({ ok: true, value: undefined }),

@@ -41,9 +41,10 @@ for (const [truth, lie, finding] of [
         vm: string,
         epoch: number,
         ending: RunEnding,
+        reason?: string,
         done?: () => void,
       ) {
-        add.call(this, vm, epoch, ending === truth ? lie : ending, done);
+        add.call(this, vm, epoch, ending === truth ? lie : ending, reason, done);
       },
     );
     assert.match(firstViolation(), finding);

@@ -67,14 +67,26 @@ export class VmEndReports {
     });
   }
 
-  /** If the report cannot be stored, it still counts until this agent stops. */
-  add(vm: string, epoch: number, ending: RunEnding, done: Completion<void> = () => {}): void {
+  /**
+   * `reason` is for the history. If the report cannot be stored, it still counts until this agent
+   * stops.
+   */
+  add(
+    vm: string,
+    epoch: number,
+    ending: RunEnding,
+    reason?: string,
+    done: Completion<void> = () => {},
+  ): void {
     const bootId = ending === 'hostDown' ? null : this.bootId;
-    this.#store(
-      vm,
-      { host: this.#host, epoch, ending, bootId, event: this.noteOf(vm, ending) },
-      done,
-    );
+    const event = { ...this.noteOf(vm, ending), ...(reason && { reason }) };
+    const end = { host: this.#host, epoch, ending, bootId, event };
+    const pendingEnd = this.#unloggedEndByVm.get(vm);
+    // A guest that was asked to shut down may be forced off before the log has heard of either.
+    const isSameEnd =
+      pendingEnd?.epoch === epoch && pendingEnd.ending === ending && pendingEnd.bootId === bootId;
+    if (isSameEnd && reason && reason !== pendingEnd.event?.reason) this.#replace(vm, end, done);
+    else this.#store(vm, end, done);
   }
 
   /** The VM is off already, or runs on outside dwcp. Either way, the cluster must not restart it. */
@@ -98,6 +110,10 @@ export class VmEndReports {
     const pendingEnd = this.#unloggedEndByVm.get(vm) ?? null;
     if (!supersedesRunEnd(end, pendingEnd) && !disownsProcess(end, pendingEnd))
       return done(succeeded(undefined));
+    this.#replace(vm, end, done);
+  }
+
+  #replace(vm: string, end: EndReport, done: Completion<void>): void {
     this.#unloggedEndByVm.set(vm, end);
     this.#storage.put(
       END_REPORT_KEY_PREFIX + vm,

@@ -1,21 +1,26 @@
 /** Reports why the process of a managed VM has exited. */
+import { END_REASONS } from '../../../protocols/events/reasons.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ManagedGuest } from '../managed-guest.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
 
 export function reportExit(
-  { guest, epoch, isStopping }: ManagedGuest,
+  { guest, epoch, isStopping, endReason }: ManagedGuest,
   options: NodeActorOptions,
 ): void {
   const { name } = guest.reference;
   const { endReports } = options;
-  if (isStopping) return endReports?.add(name, epoch, 'stopped');
+  if (isStopping) return endReports?.add(name, epoch, 'stopped', endReason);
   if (options.isLeaseOverdue(name)) {
     const what = `"${name}" was killed, because this host could neither renew its lease nor pause the VM in time`;
     const hint = 'It is restarted once the cluster has a quorum. See: dwcp vm list --all';
     reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
-    return endReports?.add(name, epoch, 'hostDown');
+    options.reportEvent({ kind: 'kill', vm: name, epoch, reason: END_REASONS.guard });
+    return endReports?.add(name, epoch, 'hostDown', END_REASONS.guard);
   }
+  // The guard kills a VM that has left its list, and may be quicker than this agent.
+  if (options.ownership.get(name)?.epoch !== epoch)
+    options.reportEvent({ kind: 'kill', vm: name, epoch, reason: END_REASONS.takeover });
   const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
   const hint =
     'If the guest was not shut down on purpose, check its log and the kernel log. See whether it is restarted with: dwcp vm list --all';
@@ -30,4 +35,14 @@ export function reportExit(
     if (crashCheckOutcome.ok && crashCheckOutcome.value !== null)
       endReports.add(name, epoch, crashCheckOutcome.value ? 'crashed' : 'shutDown');
   });
+}
+
+/** For a VM that ends while its host shuts down. A parked VM ignores its power button. */
+export function reasonOfEndAtShutdown(
+  { guest, endReason = END_REASONS.hostShutdown }: ManagedGuest,
+  options: NodeActorOptions,
+): string {
+  const wasLeftToGuest = endReason === END_REASONS.hostShutdown;
+  const isOverdue = options.isLeaseOverdue(guest.reference.name);
+  return wasLeftToGuest && isOverdue ? END_REASONS.guard : endReason;
 }

@@ -7,6 +7,7 @@
 import { type GuardedVm, NO_DEADLINE_US, type Watchdog } from '../../../ports/guard.ts';
 import type { RenewCommand } from '../../../ports/ownership/host-lease.ts';
 import type { Outcome } from '../../../util/errors.ts';
+import type { OverdueVm } from '../../events/pauses.ts';
 import type { HostKnowledge } from '../procedure.ts';
 import { GuardList } from './guard-list.ts';
 import { LeasedVm } from './leased-vm.ts';
@@ -86,6 +87,17 @@ export class LeaseHolder {
     const vm = this.#vms.get(name);
     if (vm === undefined) return false;
     return vm.isHeld || (!vm.phases.is('leaving') && !vm.mayRunAt(nowUs));
+  }
+
+  /** For the history. */
+  overdueVms(nowUs: number): ReadonlyMap<string, OverdueVm> {
+    const overdue = new Map<string, OverdueVm>();
+    for (const { name, phases, deadlineUs } of this.#vms.all) {
+      if (phases.is('new') || !this.isOverdue(name, nowUs)) continue;
+      const pastDeadlineMs = Math.floor((nowUs - deadlineUs) / 1000);
+      overdue.set(name, { pastDeadlineMs, isParked: phases.is('parked') });
+    }
+    return overdue;
   }
 
   step(input: HolderInput): readonly HolderEffect[] {
