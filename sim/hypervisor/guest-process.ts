@@ -75,6 +75,10 @@ export class GuestProcess implements GuestInstance {
   /** Its parking record, which is in the host's memory. */
   parkingProgress: ParkingProgress | null = null;
   #isFrozen = false;
+  #isFrozenByGuard = false;
+  /** A SIGSTOP waits for the guard's thaw. */
+  #hasPendingStop = false;
+  readonly #untilThawed: (() => void)[] = [];
   #isBlocked = false;
   #runs = false;
   #executing = false;
@@ -111,6 +115,11 @@ export class GuestProcess implements GuestInstance {
   /** Every thread is stopped by a signal. */
   get isFrozen(): boolean {
     return this.#isFrozen;
+  }
+
+  /** Its cgroup is frozen, which an agent's signals neither show nor end. */
+  get isFrozenByGuard(): boolean {
+    return this.#isFrozenByGuard;
   }
 
   /** The VM is not paused, whether or not its process is frozen. */
@@ -165,6 +174,8 @@ export class GuestProcess implements GuestInstance {
   }
 
   freeze(): void {
+    this.#hasPendingStop = this.#isFrozenByGuard;
+    if (this.#hasPendingStop) return;
     this.#change(() => {
       this.#isFrozen = true;
       this.silentSinceUs ??= this.#host.world.nowUs;
@@ -172,12 +183,35 @@ export class GuestProcess implements GuestInstance {
   }
 
   thaw(): void {
+    this.#hasPendingStop = false;
     if (!this.#isFrozen) return;
     this.#change(() => {
       this.#isFrozen = false;
       if (this.#isAlive) this.silentSinceUs = null;
     });
-    this.thawed();
+    this.runDeferredWork();
+  }
+
+  setFrozenByGuard(isFrozen: boolean): void {
+    this.#change(() => {
+      this.#isFrozenByGuard = isFrozen;
+      this.#isFrozen ||= this.#hasPendingStop;
+    });
+    if (isFrozen) return;
+    if (this.#hasPendingStop) this.freeze();
+    this.runDeferredWork();
+  }
+
+  /** Runs `work` now, or once the process can work again. Drops it if the process is dead. */
+  whenThawed(work: () => void): void {
+    if (!this.#isAlive) return;
+    if (this.#isFrozen || this.#isFrozenByGuard || this.isStalled) this.#untilThawed.push(work);
+    else work();
+  }
+
+  /** Its main loop waits for the shared volume. The guest runs on. */
+  get isStalled(): boolean {
+    return false;
   }
 
   kill(): void {
@@ -219,7 +253,9 @@ export class GuestProcess implements GuestInstance {
 
   protected touchedMissing(_page: number): void {}
 
-  protected thawed(): void {}
+  protected runDeferredWork(): void {
+    for (const work of this.#untilThawed.splice(0)) this.whenThawed(work);
+  }
 
   protected died(): void {}
 
@@ -253,7 +289,8 @@ export class GuestProcess implements GuestInstance {
   #change(how: () => void): void {
     this.catchUp();
     how();
-    const executing = this.#isAlive && this.#runs && !this.#isFrozen && !this.#isBlocked;
+    const isHalted = this.#isFrozen || this.#isFrozenByGuard || this.#isBlocked;
+    const executing = this.#isAlive && this.#runs && !isHalted;
     if (executing === this.#executing) return;
     this.#executing = executing;
     const { nowUs } = this.#host.world;

@@ -24,6 +24,8 @@ import { SimQemu } from './qemu/qemu.ts';
 /** The time that a host takes for a request, drawn each time. */
 const QUICK_US: readonly [number, number] = [30, 600];
 const POLL_INTERVAL_US = 5_000_000;
+const FREEZE_TIMEOUT_US = 5_000_000;
+const FREEZE_POLL_US: readonly [number, number] = [50_000, 100_000];
 const START_US: readonly [number, number] = [2_000, 60_000];
 
 /** Shared by all hosts of a world. */
@@ -163,16 +165,20 @@ export class HostGuests {
     poll(0);
   }
 
-  /** SIGSTOP takes effect at once, but the agent sees all threads stopped only a little later. */
+  /** SIGSTOP takes effect at once, but the agent sees all threads stopped only a little later. The guard's freeze delays it. */
   freeze(process: GuestProcess, done: Completion<void>): void {
     const hasUnsentDeviceState = process instanceof SimQemu && process.hasUnsentDeviceState;
     this.world.log.freezes.push({ vm: process.vm, host: process.host, hasUnsentDeviceState });
     process.freeze();
-    this.answer(done, () =>
-      process.isAlive && process.isFrozen
-        ? succeeded(undefined)
-        : failed(processGoneError(process.vm)),
-    );
+    const timeoutAtUs = this.host.world.nowUs + FREEZE_TIMEOUT_US;
+    const poll = (): void => {
+      if (process.isAlive && process.isFrozen) return done(succeeded(undefined));
+      if (!process.isAlive || !process.isFrozenByGuard)
+        return done(failed(processGoneError(process.vm)));
+      if (this.host.world.nowUs < timeoutAtUs) return this.later(FREEZE_POLL_US, poll);
+      done(failed(new DwcpError('ERR_DWCP_TIMEOUT', `"${process.vm}" did not stop after SIGSTOP`)));
+    };
+    this.later(QUICK_US, poll);
   }
 
   markManaged(reference: GuestReference): void {

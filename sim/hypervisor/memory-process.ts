@@ -2,7 +2,7 @@
 import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { DirtyTracker } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageOperations } from '../../src/ports/memory-process.ts';
-import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { GuestProcess } from './guest-process.ts';
 import { type HostGuests, processGoneError, requireAlive } from './host-guests.ts';
@@ -12,6 +12,8 @@ import { trackWrites } from './write-tracker.ts';
 
 /** The guest goes on writing until a pause reaches it. */
 const COMMAND_US = [30, 2_000] as const;
+const FROZEN_POLL_US = [100_000, 200_000] as const;
+const REPLY_TIMEOUT_US = 5_000_000;
 const EXIT_US = [50, 3_000] as const;
 
 export class SimMemoryProcess implements MemoryProcess {
@@ -86,14 +88,30 @@ export class SimMemoryProcess implements MemoryProcess {
   }
 
   #ask<T>(done: Completion<T>, work: () => T): void {
+    const { world } = this.#guests.host;
     const isSent = this.#isConnected;
+    const timeoutAtUs = world.nowUs + REPLY_TIMEOUT_US;
+    let isAnswered = false;
+    const answer: Completion<T> = (outcome) => {
+      if (isAnswered) return;
+      isAnswered = true;
+      done(outcome);
+    };
     this.#commands.push(() => {
-      done(
+      answer(
         isSent && this.#process.isAlive
           ? succeeded(work())
           : failed(processGoneError(this.#process.vm)),
       );
     });
-    this.#guests.later(COMMAND_US, () => this.#commands.shift()?.());
+    // A command that has timed out still runs after the thaw.
+    const runNext = (): void => {
+      if (!this.#process.isAlive || !this.#process.isFrozenByGuard)
+        return this.#commands.shift()?.();
+      if (world.nowUs >= timeoutAtUs)
+        answer(failed(new DwcpError('ERR_DWCP_TIMEOUT', 'the test VM did not answer')));
+      this.#guests.later(FROZEN_POLL_US, runNext);
+    };
+    this.#guests.later(COMMAND_US, runNext);
   }
 }

@@ -58,6 +58,8 @@ const SHARES = {
   epilogue: 8,
   /** VMs are protected by leases. Every seed of the scenario `failover` has this. */
   protection: 0,
+  /** With `protection`: a second VM uses the shared volume, so that a block of it covers both. */
+  secondSharedDisk: 35,
 } as const;
 
 export type Feature = keyof typeof SHARES;

@@ -33,7 +33,9 @@ interface JournalEvents {
   readonly entry: { readonly vm: string; readonly now: VmOwnership | null };
   /** The host sends a command to the log, and gets its outcome. */
   readonly proposed: { readonly command: OwnershipCommand };
-  readonly decided: { readonly command: OwnershipCommand };
+  readonly decided: { readonly command: OwnershipCommand; readonly isCommitted: boolean };
+  /** The host's guard got a deadline that thaws this process, and unblocks its writes. */
+  readonly thawing: { readonly process: GuestProcess; readonly deadlineUs: number };
   readonly virshStart: {
     readonly start: { readonly vm: string };
     readonly stage: 'begun' | 'answered';

@@ -1,6 +1,6 @@
 /**
  * The `failover` scenario: `operations` at a site whose VMs are protected by leases. Clocks drift,
- * answers come late, guards die, and processes will not.
+ * answers come late, guards die, processes will not, and the storage is cut off with the links.
  */
 import { drawFeatures, type Feature } from '../operations/features.ts';
 import type { Scenario } from '../world/scenario.ts';
@@ -17,14 +17,28 @@ const LEFT_OUT: readonly Feature[] = [
   'fenceDevices',
 ];
 
+const DRILLS = [
+  ...['powerCut', 'hungAgent', 'powerCutOfAllHosts', 'networkOutage', 'upgrade'],
+  ...['switchReboot', 'deadSwitchPort', 'stalledAgent'],
+];
+
 const PROBES = [
   'a VM was claimed for an expired lease',
   'a parked VM was claimed',
   'the guard killed a VM',
   'a VM would not die',
-  ...['powerCut', 'hungAgent', 'powerCutOfAllHosts', 'networkOutage', 'upgrade'].map(
-    (drill) => `a protected VM ran again after: ${drill}`,
-  ),
+  'the guard froze a VM',
+  'a frozen VM was thawed',
+  'a frozen VM was claimed',
+  'a VM was killed at its second deadline',
+  'a write landed after an outage of its storage',
+  'held writes were let through',
+  'a VM with held writes was claimed',
+  'a host reset, to discard held writes',
+  'a host reset, because its storage could not be blocked',
+  'a boot was refused for the lock of a frozen VM',
+  'a VM took over a lock that had expired',
+  ...DRILLS.map((drill) => `a protected VM ran again after: ${drill}`),
 ];
 
 function featuresOf(world: World): ReadonlySet<Feature> {
@@ -36,7 +50,7 @@ export function failoverScenario(): Scenario<null> {
   return {
     ...operationsScenario({ features: featuresOf }),
     name: 'failover',
-    describe: 'protected VMs are parked, killed and taken over as their leases expire',
+    describe: 'protected VMs are parked, frozen, killed and taken over as their leases expire',
     probes: PROBES,
     probeSeedsMin: 100,
   };

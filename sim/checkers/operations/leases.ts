@@ -1,7 +1,9 @@
 /**
  * Checks that a VM is claimed for an expired lease only once its old process is gone or frozen, and
- * that this process never runs again. A guard may know only protected VMs, and must be told the truth.
+ * that this process never runs again, and none of its writes lands. A guard may know only protected VMs, and must be told the truth.
  */
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import type { VolumeClient } from '../../hypervisor/disk/volume-access.ts';
 import type { Copy } from '../../operations/journal.ts';
 import type { Site } from '../../operations/site/site.ts';
 
@@ -9,6 +11,8 @@ export class LeaseClaims {
   readonly #site: Site;
   /** The processes whose VM was claimed from under them. */
   #superseded: readonly Copy[] = [];
+  /** Those, and the processes that had exited by then and left writes behind. */
+  readonly #supersededWriters = new Set<VolumeClient>();
   /** For each guarded process, how many recoveries there had been when another was asked for. */
   readonly #earlierRecoveriesByCopy = new Map<Copy, number>();
 
@@ -34,9 +38,22 @@ export class LeaseClaims {
       const { from } = now.by;
       const oldCopies = copies.of(vm).filter(({ process }) => process.host === from);
       world.sometimes('a VM was claimed for an expired lease');
-      world.sometimes('a parked VM was claimed', oldCopies.length > 0);
+      for (const { process } of oldCopies)
+        world.sometimes(`a ${process.isFrozenByGuard ? 'frozen' : 'parked'} VM was claimed`);
       this.#superseded = [...this.#superseded, ...oldCopies];
+      for (const { process } of oldCopies) this.#supersededWriters.add(process);
+      this.#checkWaitingWrites(vm, from);
     });
+    for (const host of world.hosts) {
+      storageOf(host).link.onLanded = (writer) => {
+        world.sometimes('a write landed after an outage of its storage');
+        if (this.#supersededWriters.has(writer) && !site.machine(host).isIsolated)
+          world.violate(
+            'late-writes',
+            `a write of ${writer.vm} on ${host.name} lands after a claim`,
+          );
+      };
+    }
   }
 
   isSuperseded(copy: Copy): boolean {
@@ -50,6 +67,21 @@ export class LeaseClaims {
     return absences.recoveries > earlierRecoveries && !copies.wasExecuting(copy);
   }
 
+  #checkWaitingWrites(vm: string, from: string): void {
+    const { world } = this.#site;
+    const host = world.hostNamed(from);
+    const { link } = storageOf(host);
+    for (const writer of [...link.writers].filter((each) => each.vm === vm)) {
+      this.#supersededWriters.add(writer);
+      world.sometimes('a VM with held writes was claimed', link.isBlocked);
+      if (!link.isBlocked && !this.#site.machine(host).isIsolated)
+        world.violate(
+          'late-writes',
+          `${vm} was claimed, and ${from} does not hold back its writes`,
+        );
+    }
+  }
+
   #noteGuardedCopies(): void {
     const { protection, absences, world } = this.#site;
     for (const guard of world.hosts.flatMap((host) => protection?.guardOf(host) ?? []))
@@ -61,7 +93,9 @@ export class LeaseClaims {
   check(): string | null {
     const { protection, world, machines } = this.#site;
     if (protection === null) return null;
-    const loose = this.#superseded.find(({ process }) => process.isAlive && !process.isFrozen);
+    const loose = this.#superseded.find(
+      ({ process }) => process.isAlive && !process.isFrozen && !process.isFrozenByGuard,
+    );
     if (loose && !machines[loose.process.simHost.index]?.isIsolated)
       return `${loose.process.vm} was claimed, and its process on ${loose.process.host} is not frozen`;
     for (const host of world.hosts) {

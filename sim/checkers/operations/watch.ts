@@ -28,6 +28,7 @@ import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
 import { watchShutdowns } from './shutdowns.ts';
 import { watchStops } from './stops.ts';
+import { watchThaws } from './thaws.ts';
 import { Unanswered } from './unanswered.ts';
 
 export interface SiteChecks {
@@ -62,6 +63,7 @@ export function watchSite(site: Site): SiteChecks {
     watchStates,
     watchStops,
     watchStrayWriters,
+    watchThaws,
   ])
     watch(site);
   return {

@@ -5,7 +5,7 @@ import { DwcpError } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/world.ts';
 import { BlockNode, refusal, type SimBitmap } from './block-node.ts';
 import type { SimImage } from './image.ts';
-import { type HostStorage, storageOf } from './storage.ts';
+import { type HostStorage, SHARED_VOLUME, storageOf } from './storage.ts';
 import { accessOf, type VolumeClient } from './volume-access.ts';
 
 export interface BlockExport {
@@ -45,8 +45,18 @@ export class BlockLayer {
     return [...this.drives.values()].map(({ image }) => image);
   }
 
+  get usesSharedVolume(): boolean {
+    return this.nodes.some(({ image }) => image.path.startsWith(SHARED_VOLUME));
+  }
+
+  /** Its requests to the shared volume get no answer. */
+  get isCutOff(): boolean {
+    return !this.#storage.link.isOpen && this.usesSharedVolume;
+  }
+
   /** Applies one guest write to every drive. */
   write(block: number, word: number): void {
+    if (this.isCutOff) this.#storage.link.noteWrite(this.process);
     for (const [drive, node] of this.drives) {
       const page = block % node.image.pageCount;
       this.#storage.lastWrites.write(this.process.vm, drive, node.image, page, word);

@@ -4,6 +4,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../src/util
 import type { GuestProcess } from '../guest-process.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { holdsDiskLock } from '../qemu/disk-locks.ts';
+import { storageOf } from './storage.ts';
 
 const FLUSH_US = [100, 50_000] as const;
 
@@ -15,13 +16,15 @@ export function simProcessStorage(
   const refusal = (what: string) => failed<void>(new DwcpError('ERR_DWCP_STORAGE', what));
   const succeed = (done: Completion<void>): void => guests.answer(done, () => succeeded(undefined));
   const flush: HandoverStorageControl['flush'] = (files, done) =>
-    guests.later(FLUSH_US, () => {
-      if (world.buggify('shared storage fails a flush')) return done(refusal('cannot flush'));
-      processOf().catchUp();
-      for (const { image, access } of processOf().block.nodes)
-        if (files.includes(image.path)) access.flush(name);
-      done(succeeded(undefined));
-    });
+    guests.later(FLUSH_US, () =>
+      storageOf(guests.host).hangs.passLink(files, done, () => {
+        if (world.buggify('shared storage fails a flush')) return done(refusal('cannot flush'));
+        processOf().catchUp();
+        for (const { image, access } of processOf().block.nodes)
+          if (files.includes(image.path)) access.flush(name);
+        done(succeeded(undefined));
+      }),
+    );
   return {
     // The model has no TPM.
     tpm: { requireReleasable: succeed, freeze: succeed, thaw: succeed, kill: succeed },

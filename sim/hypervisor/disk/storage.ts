@@ -8,6 +8,7 @@ import { SimRecordFiles } from '../record-files.ts';
 import { StorageHangs } from './hangs.ts';
 import { type ImageFormat, type ImageSpec, SimImage } from './image.ts';
 import { LastWrites } from './last-writes.ts';
+import { StorageLink } from './storage-link.ts';
 
 /** Paths with this prefix name the same file on every host. */
 export const SHARED_VOLUME = '/shared/';
@@ -41,6 +42,7 @@ export function storageOf(host: SimHost): HostStorage {
 
 export class HostStorage {
   readonly records: SimRecordFiles;
+  readonly link: StorageLink;
   readonly hangs: StorageHangs;
   /** What this host alone sees under these paths, without the locks of other hosts. */
   readonly attached: Map<string, SimImage> = new Map();
@@ -52,7 +54,8 @@ export class HostStorage {
 
   constructor(host: SimHost, world: WorldStorage) {
     this.records = new SimRecordFiles(host);
-    this.hangs = new StorageHangs(host);
+    this.link = new StorageLink(host.world, SHARED_VOLUME);
+    this.hangs = new StorageHangs(host, this.link);
     this.#host = host;
     this.#world = world;
     host.whenCrashed(() => {

@@ -117,9 +117,11 @@ export class SimDomain {
     this.#pendingMonitorCalls.add(call);
     qemu.monitor.submit(this.#daemon.drawUs(), () => {
       const answer = work(qemu);
-      if (!this.#pendingMonitorCalls.delete(call)) return;
-      then(answer);
-      this.changed();
+      qemu.answer(() => {
+        if (!this.#pendingMonitorCalls.delete(call)) return;
+        then(answer);
+        this.changed();
+      });
     });
   }
 

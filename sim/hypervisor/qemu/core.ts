@@ -45,7 +45,6 @@ export class QemuCore extends GuestProcess {
   /** The run state while the VM does not run. */
   #pausedRunState: RunState;
   #isShuttingDown = false;
-  readonly #untilThawed: (() => void)[] = [];
 
   constructor(options: GuestProcessOptions & QemuOptions, sockets: LocalSockets) {
     super(options);
@@ -108,25 +107,12 @@ export class QemuCore extends GuestProcess {
     world.schedule(world.nowUs + delayUs, 'qemu', name, null, () => this.whenThawed(work));
   }
 
-  /**
-   * Runs `work` now, or after the thaw if the process is frozen. Drops it if the process is dead.
-   */
-  whenThawed(work: () => void): void {
-    if (!this.isAlive) return;
-    if (this.isFrozen) this.#untilThawed.push(work);
-    else work();
-  }
-
   override forgetAgent(): void {
     super.forgetAgent();
     this.monitor.forgetClients();
     this.simHost.world.sometimes('an agent died while it throttled a VM', this.threadThrottle.isOn);
     this.threadThrottle.lift();
     this.onWritten = () => {};
-  }
-
-  protected override thawed(): void {
-    for (const work of this.#untilThawed.splice(0)) this.whenThawed(work);
   }
 
   protected override died(): void {

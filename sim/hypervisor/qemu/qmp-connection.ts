@@ -95,7 +95,9 @@ export class QmpConnection implements MonitorClient {
       if (host.incarnation !== incarnation) return;
       const lateUs = faults?.answerDelayUs(command) ?? 0;
       this.#stalledUntilUs = Math.max(this.#stalledUntilUs, host.world.nowUs + lateUs);
-      this.#toAgent(() => this.#finish(request, outcome));
+      this.#qemu.answer(() => {
+        if (host.incarnation === incarnation) this.#toAgent(() => this.#finish(request, outcome));
+      });
     });
   }
 

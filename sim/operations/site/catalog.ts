@@ -42,6 +42,8 @@ export function catalogOf(features: ReadonlySet<Feature>): readonly CatalogVm[] 
       ? onDisk('db', SHARED_VOLUME)
       : { name: 'cache', spec: diskless, rules: ruled({ isPinned: true }) },
   ];
+  if (features.has('protection') && features.has('secondSharedDisk'))
+    vms.push(onDisk('wiki', SHARED_VOLUME));
   if (features.has('localDisk')) vms.push(onDisk('files', '/images/'));
   if (features.has('rules')) {
     vms.push({ name: 'mail', spec: memorySpec(0), rules: ruled({ requires: { rack: ['even'] } }) });

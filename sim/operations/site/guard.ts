@@ -1,6 +1,7 @@
 /**
  * One host's guard and watchdog, as `ports/guard.ts` promises them and no better: answers come late,
- * calls fail after they took effect, and a process that will not die runs on until the reset.
+ * calls fail after they took effect, and a process that can be neither frozen nor killed runs on
+ * until the reset.
  */
 import {
   type Guard,
@@ -9,18 +10,28 @@ import {
   type Watchdog,
 } from '../../../src/ports/guard.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import type { SimAgents } from '../../agents/agents.ts';
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import type { GuestProcess } from '../../hypervisor/guest-process.ts';
 import type { SimHost, World } from '../../world/world.ts';
-import type { Copy } from '../journal.ts';
+import type { Copy, Journal } from '../journal.ts';
 import type { Copies } from './copies.ts';
+import { type GuardPowers, OverdueVm } from './overdue-vm.ts';
 
 export interface GuardSite {
   readonly world: World;
+  readonly agents: SimAgents;
+  readonly journal: Journal;
   readonly copies: Copies;
   readonly isCalm: boolean;
   machine(host: SimHost): {
     readonly powerLosses: number;
     powerOff(forUs: number, silently: boolean): void;
   };
+}
+
+export interface GuardOptions extends Pick<GuardPowers, 'canBlock'> {
+  readonly graceMs: number;
 }
 
 const PPM = 1_000_000;
@@ -32,18 +43,20 @@ const LATE_ANSWER_MAX_US = 800_000;
 export class SimGuard implements Guard {
   /** How fast this host's clocks run. */
   readonly driftPpm: number;
-  /** Until the next reset, no process dies when it is killed. */
+  /** Until the next reset, no process can be frozen or killed. */
   areVmsUnkillable = false;
   readonly #site: GuardSite;
   readonly #host: SimHost;
-  readonly #graceMs: number;
+  readonly #options: GuardOptions;
+  /** The listed processes that have passed a deadline, with that deadline. */
+  readonly #overdue = new Map<GuestProcess, { vm: OverdueVm; deadlineUs: number }>();
   #vms: readonly GuardedVm[] = [];
   #isDead = false;
 
-  constructor(site: GuardSite, host: SimHost, graceMs: number) {
+  constructor(site: GuardSite, host: SimHost, options: GuardOptions) {
     this.#site = site;
     this.#host = host;
-    this.#graceMs = graceMs;
+    this.#options = options;
     this.driftPpm = (host.random('drift').below(3) - 1) * DRIFT_MAX_PPM;
   }
 
@@ -66,7 +79,7 @@ export class SimGuard implements Guard {
     const outcome =
       isLost || this.#misbehaves(2)
         ? failed(new DwcpError('ERR_DWCP_TIMEOUT', 'the guard does not answer'))
-        : succeeded({ kind: 'hardware', graceMs: this.#graceMs } as const);
+        : succeeded({ kind: 'hardware', graceMs: this.#options.graceMs } as const);
     this.#host.after(200 + lateUs, 'guard', () => done(outcome));
   }
 
@@ -74,11 +87,12 @@ export class SimGuard implements Guard {
   kill(): void {
     if (this.#vms.length === 0) return;
     this.#isDead = true;
-    this.#resetWithinGrace(() => true);
+    this.#after(1, () => this.#reset());
   }
 
   losePower(): void {
     this.#vms = [];
+    this.#overdue.clear();
     this.#isDead = false;
     this.areVmsUnkillable = false;
   }
@@ -87,32 +101,73 @@ export class SimGuard implements Guard {
     return this.#site.copies.on(this.#host).find(({ process }) => process.pid === reference.pid);
   }
 
+  /** Also a process that has exited. */
+  processOf({ reference }: GuardedVm): GuestProcess | undefined {
+    const { processes } = this.#site.agents.guests(this.#host);
+    return [...processes.values()].find(({ pid }) => pid === reference.pid);
+  }
+
   #replaceList(vms: readonly GuardedVm[]): void {
     this.#vms = vms;
+    for (const [process, { vm, deadlineUs }] of this.#overdue) {
+      const listed = vms.find((each) => this.processOf(each) === process);
+      if (listed === undefined) vm.lose();
+      else if (!vm.isFrozen) continue;
+      else if (listed.isParked && vm.isFlushed) vm.release();
+      else if (listed.deadlineUs > Math.max(deadlineUs, this.nowUs())) {
+        this.#site.journal.record('thawing', this.#host, { ...listed, process });
+        vm.release();
+      } else continue;
+      this.#overdue.delete(process);
+    }
     const deadlinesUs = vms.flatMap(({ isParked, deadlineUs }) =>
       isParked || deadlineUs === NO_DEADLINE_US ? [] : deadlineUs,
     );
-    for (const deadlineUs of new Set(deadlinesUs)) this.#at(deadlineUs, () => this.#killOverdue());
+    for (const deadlineUs of new Set(deadlinesUs)) this.#at(deadlineUs, () => this.#stopOverdue());
   }
 
-  #killOverdue(): void {
+  #stopOverdue(): void {
     if (this.#isDead) return;
-    for (const vm of this.#vms) {
-      const copy = vm.isParked || this.nowUs() < vm.deadlineUs ? undefined : this.copyOf(vm);
-      if (copy === undefined) continue;
-      const willNotDie = this.#misbehaves(this.areVmsUnkillable ? 100 : 40);
-      this.#site.world.sometimes('the guard killed a VM', !willNotDie);
-      this.#site.world.sometimes('a VM would not die', willNotDie);
-      if (willNotDie) this.#resetWithinGrace(() => copy.process.isAlive);
-      else this.#site.copies.kill(copy);
+    for (const listed of this.#vms) {
+      const { isParked, deadlineUs } = listed;
+      const process = isParked || this.nowUs() < deadlineUs ? undefined : this.processOf(listed);
+      if (process === undefined || this.#overdue.has(process)) continue;
+      if (process.isAlive && this.#misbehaves(this.areVmsUnkillable ? 100 : 15)) {
+        this.#site.world.sometimes('a VM would not die');
+        this.#after(1, () => this.#reset());
+      } else {
+        const vm = new OverdueVm(this.#powers(), process, !this.#misbehaves(10));
+        this.#overdue.set(process, { vm, deadlineUs });
+      }
     }
   }
 
-  #resetWithinGrace(isStillNeeded: () => boolean): void {
+  #powers(): GuardPowers {
+    const { world, copies } = this.#site;
+    return {
+      world,
+      link: storageOf(this.#host).link,
+      canBlock: this.#options.canBlock,
+      isActive: () => !this.#isDead,
+      after: (graces, run) => this.#after(graces, run),
+      kill: (process) => {
+        const copy = copies.on(this.#host).find((each) => each.process === process);
+        if (copy !== undefined) copies.kill(copy);
+      },
+      reset: () => this.#reset(),
+    };
+  }
+
+  #reset(): void {
+    this.#site.machine(this.#host).powerOff(REBOOT_US, true);
+  }
+
+  /** Runs after that fraction of the grace period, unless the host has been reset by then. */
+  #after(graces: number, run: () => void): void {
     const machine = this.#site.machine(this.#host);
     const { powerLosses } = machine;
-    this.#at(this.nowUs() + this.#graceMs * 1000, () => {
-      if (machine.powerLosses === powerLosses && isStillNeeded()) machine.powerOff(REBOOT_US, true);
+    this.#at(this.nowUs() + graces * this.#options.graceMs * 1000, () => {
+      if (machine.powerLosses === powerLosses) run();
     });
   }
 

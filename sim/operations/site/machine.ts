@@ -92,6 +92,7 @@ export class Machine {
     this.#site.libvirt?.on(this.host).losePower();
     this.#site.protection?.guardOf(this.host).losePower();
     for (const copy of this.#site.copies.on(this.host)) this.#site.copies.kill(copy);
+    storageOf(this.host).link.losePower();
     this.isHung = false;
     this.isIsolated = false;
   }

@@ -145,6 +145,7 @@ export class Site {
   /** Returns false if the boot fails. */
   beginBoot(host: SimHost, vm: string, spec: VmSpec): boolean {
     if (this.failingBoots.delete(host) || this.machine(host).isIsolated) return false;
+    if (this.protection?.isLockedOut(host, vm)) return false;
     if (this.world.buggify('a VM fails to boot') && !this.isCalm) return false;
     this.journal.record('booting', host, { vm, spec });
     this.agents.log.vm(vm).isPausedByOperator = false;
@@ -161,7 +162,9 @@ export class Site {
     node.ownership.propose = (commands, timeoutMs, done) => {
       for (const command of commands) this.journal.record('proposed', host, { command });
       const onDecided: typeof done = (outcome) => {
-        for (const command of commands) this.journal.record('decided', host, { command });
+        const isCommitted = outcome.ok && outcome.value.ok;
+        for (const command of commands)
+          this.journal.record('decided', host, { command, isCommitted });
         after(this.protection?.answerDelayUs(host, commands[0]), () => done(outcome));
       };
       const send = (): void => propose(commands, timeoutMs, onDecided);

@@ -7,6 +7,7 @@ import type { CatalogVm } from '../site/catalog.ts';
 import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
 import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
 import { beginDisaster } from './disaster.ts';
+import { causeFreeze } from './freezes.ts';
 import { holdEvacuation, holdMigration } from './holds.ts';
 import { changeProtection, outlastLease } from './leases.ts';
 import { maintainHost, rebootHost } from './maintenance.ts';
@@ -69,6 +70,7 @@ const TASKS: Readonly<Record<string, Task>> = {
     run: (op, { name }) => hangAndReturn(op, name),
   },
   outlastLease: { needs: 'protection', weight: 30, run: outlastLease },
+  causeFreeze: { needs: 'protection', weight: 20, run: causeFreeze },
   changeProtection: { needs: 'protection', weight: 5, run: changeProtection },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
   backUp: { needs: 'lostDirectories', weight: 1, altersCluster: true, run: takeBackups },

@@ -13,14 +13,15 @@ export function protectionOf({ site }: Operator): SiteProtection {
   return site.protection as SiteProtection;
 }
 
-/** The VM with a local disk cannot be protected, and `web` is at times left unprotected. */
+/** The VM with a local disk cannot be protected, and `web` and `wiki` are at times left unprotected. */
 export function* protectVms(op: Operator): Script {
   const host = op.site.world.hostAt(0);
   const { leaseMs } = protectionOf(op);
   while (!(yield* op.run(host, { type: 'set', key: 'failover.leaseMs', value: leaseMs })).ok)
     yield* op.sleep(0.3);
   for (const { name: vm } of op.site.vms)
-    if (vm !== 'web' || op.chance(70)) yield* op.run(host, { type: 'protect', vm, isWanted: true });
+    if ((vm !== 'web' && vm !== 'wiki') || op.chance(70))
+      yield* op.run(host, { type: 'protect', vm, isWanted: true });
 }
 
 export function* changeProtection(op: Operator, { name: vm }: CatalogVm): Script {
@@ -79,7 +80,7 @@ export function* whileCutOff(op: Operator, hosts: readonly SimHost[], work: Scri
   }
 }
 
-function* restartAgent(op: Operator, host: SimHost, seconds: number): Script {
+export function* restartAgent(op: Operator, host: SimHost, seconds: number): Script {
   yield* op.sleep(0, seconds / 2);
   if (op.chance(50)) yield* stopAgentInOrder(op, host, 1);
   else op.site.machine(host).stopAgent(op.drawUs(0, 1));
