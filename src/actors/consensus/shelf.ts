@@ -270,7 +270,7 @@ function quotaExceededError(limitBytes: number, awaitedHosts: readonly string[])
   const what = `the cluster has reached its limit of VM definitions and rules, ${limitBytes / 2 ** 20} MiB`;
   const removalHint =
     'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".';
-  const upgradeHint = `The limit rises once dwcp 0.3.0 or later has run on ${awaitedHosts.join(', ')}.`;
+  const upgradeHint = `The limit rises once dwcp 0.4.0 or later has run on ${awaitedHosts.join(', ')}.`;
   const hint = awaitedHosts.length === 0 ? removalHint : `${removalHint} ${upgradeHint}`;
   return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
 }

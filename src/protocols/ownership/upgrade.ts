@@ -162,7 +162,7 @@ export class FormatUpgrade {
 /** `what` needs a data format that the cluster lacks, because `hosts` are down or never started. */
 export function formatPendingError(what: string, hosts: readonly string[]): DwcpError {
   const names = hosts.join(', ') || 'every host';
-  const why = `the cluster's data format is not upgraded until dwcp 0.3.0 or later has run on ${names}`;
+  const why = `the cluster's data format is not upgraded until dwcp 0.4.0 or later has run on ${names}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot ${what} yet: ${why}`, {
     hint: 'Start the agents there, or remove a dead host with: dwcp group remove',
   });

@@ -90,7 +90,7 @@ export class DocumentProposer {
     if (ownership.hasCaughtUp?.() === false) return 'this host is still catching up with the log';
     if (applied.machine.format.hasCollections) return null;
     const hosts = applied.machine.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
-    return `documents are not available until dwcp 0.3.0 or later has run on ${hosts}`;
+    return `documents are not available until dwcp 0.4.0 or later has run on ${hosts}`;
   }
 
   #isSupported(writes: readonly DocumentWrite[]): boolean {
