@@ -3,7 +3,7 @@
  * that this process never runs again, and none of its writes lands. A guard may know only protected VMs, and must be told the truth.
  */
 import { storageOf } from '../../hypervisor/disk/storage.ts';
-import type { VolumeClient } from '../../hypervisor/disk/volume-access.ts';
+import type { VolumeClient } from '../../hypervisor/disk/storage-link.ts';
 import type { Copy } from '../../operations/journal.ts';
 import type { Site } from '../../operations/site/site.ts';
 

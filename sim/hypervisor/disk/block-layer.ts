@@ -6,7 +6,8 @@ import type { SimHost } from '../../world/world.ts';
 import { BlockNode, refusal, type SimBitmap } from './block-node.ts';
 import type { SimImage } from './image.ts';
 import { type HostStorage, SHARED_VOLUME, storageOf } from './storage.ts';
-import { accessOf, type VolumeClient } from './volume-access.ts';
+import type { VolumeClient } from './storage-link.ts';
+import { accessOf } from './volume-access.ts';
 
 export interface BlockExport {
   readonly node: BlockNode;

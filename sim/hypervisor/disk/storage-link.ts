@@ -4,10 +4,18 @@
  * get their contents at once, so this notes only whose writes still wait.
  */
 import type { World } from '../../world/world.ts';
-import type { VolumeClient } from './volume-access.ts';
 
 /** How long the server keeps the locks of a silent host. Far less than in reality. */
 export const LOCK_LEASE_US = 25_000_000;
+
+/** A VM's process, as its storage sees it. */
+export interface VolumeClient {
+  readonly vm: string;
+  readonly host: string;
+  readonly isAlive: boolean;
+  readonly silentSinceUs: number | null;
+  readonly block: { readonly isUntraceable: boolean };
+}
 
 export class StorageLink {
   /** How the paths on the volume begin. */

@@ -5,19 +5,12 @@
 import type { World } from '../../world/world.ts';
 import type { SimImage } from './image.ts';
 import { SHARED_VOLUME } from './storage.ts';
+import type { VolumeClient } from './storage-link.ts';
 
 const KINDS = ['direct', 'cached', 'ceph'] as const;
 export type AccessKind = (typeof KINDS)[number];
 /** How long Ceph waits for a silent client. */
 const WATCH_US = 30_000_000;
-/** A VM's process, as its storage sees it. */
-export interface VolumeClient {
-  readonly vm: string;
-  readonly host: string;
-  readonly isAlive: boolean;
-  readonly silentSinceUs: number | null;
-  readonly block: { readonly isUntraceable: boolean };
-}
 
 const accesses = new WeakMap<SimImage, VolumeAccess>();
 
