@@ -1,7 +1,6 @@
 #include "guard/watchdog.h"
 
 #include <algorithm>
-#include <sstream>
 #include <stdexcept>
 
 #include "guard/system.h"
@@ -20,7 +19,9 @@ class Kernel : public Watchdog {
   Kernel() {
     host_.is_virtual = IsVirtualMachine(host_.root);
     // Reopening must not wait for the disk, or it could feed a watchdog after a VM's deadline.
-    if (!IsContainer(host_.root) && IsAnyWatchdogRunning(host_)) EnsureSoftdog();
+    LogFailure([&] {
+      if (!IsContainer(host_.root) && IsAnyWatchdogRunning(host_)) EnsureSoftdog();
+    });
   }
 
   void Arm(const std::string& device) override {
@@ -99,8 +100,7 @@ class Kernel : public Watchdog {
 
   // The devices are running, so whichever of them opens must be fed.
   void Reopen(const std::string& devices) {
-    std::istringstream paths(devices);
-    for (std::string path; paths >> path;) Open(path);
+    for (const std::string& path : Split(devices)) Open(path);
     if (!hardware_ || softdog_) return;
     const std::string softdog = ChooseWatchdogs(host_).softdog;
     if (!softdog.empty()) Open(softdog);

@@ -15,7 +15,6 @@ constexpr char kIpmiParameters[] = "/sys/module/ipmi_watchdog/parameters/";
 constexpr char kFirstDevice[] = "/dev/watchdog0";
 constexpr char kMiscDevice[] = "/dev/watchdog";
 constexpr char kLoadDriver[] = "load the board's driver, such as iTCO_wdt or ipmi_watchdog";
-constexpr char kNotCovered[] = "neither a hung kernel nor a paused host";
 
 struct Device {
   std::string path;
@@ -109,7 +108,9 @@ WatchdogChoice Describe(const Candidate& hardware, const Candidate& softdog,
   }
   if (has_hardware) return {"hardware", used, ""};
   return {"software",
-          hardware.objection + ", so protected VMs rely on softdog, which covers " + kNotCovered,
+          hardware.objection +
+              ", so protected VMs rely on softdog, which covers neither a hung kernel nor a paused "
+              "host",
           hardware.remedy};
 }
 

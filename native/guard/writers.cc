@@ -1,5 +1,6 @@
 #include "guard/writers.h"
 
+#include <filesystem>
 #include <iterator>
 #include <sstream>
 
@@ -25,13 +26,21 @@ std::vector<uint32_t> AccountOf(int pid) {
   return account;
 }
 
+// A process has the name of the link by which it was started, so its binary counts too.
+bool IsSwtpm(int pid) {
+  std::error_code hidden;
+  const std::string binary = std::filesystem::read_symlink(ProcPath(pid, "exe"), hidden);
+  return StartsWith(BaseName(binary), "swtpm") ||
+         StartsWith(ReadText(ProcPath(pid, "comm")), "swtpm");
+}
+
 }  // namespace
 
 Swtpms FindSwtpms() {
   Swtpms swtpms;
   for (const std::string& name : ListDirectory("/proc")) {
     const int pid = std::atoi(name.c_str());
-    if (pid == 0 || ReadText(ProcPath(pid, "comm")).rfind("swtpm", 0) != 0) continue;
+    if (pid == 0 || !IsSwtpm(pid)) continue;
     if (access(ProcPath(pid, "fd").c_str(), R_OK) != 0) continue;  // another user's
     const ProcessId id{pid, ReadStat(ProcPath(pid, "stat")).start_ticks.value_or(0)};
     // QEMU makes the socket pair for the TPM's commands, so the kernel names it as the peer.
