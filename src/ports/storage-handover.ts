@@ -61,7 +61,7 @@ export interface HandoverStorageControl {
   resolve(file: string): string;
   /** Writes the host's page cache of these open files to their storage. */
   flush(files: readonly string[], done: Completion<void>): void;
-  /** For a frozen process. Flushes its files and its TPM's, and fails if a write lock is left. */
+  /** For a frozen process. Flushes its files, releases its TPM's state, and fails if a write lock is left. */
   confirmReleased(done: Completion<void>): void;
   /** Fails if the storage of one of the process's images hangs. */
   requireAnswers(done: Completion<void>): void;
@@ -87,9 +87,11 @@ export interface ParkingProgress {
 
 /** The process that emulates a QEMU's TPM. Each call is idempotent, and does nothing if there is none. */
 export interface TpmControl {
-  /** Fails if it would keep the lock on its state while its VM is parked. */
+  /** Fails if another host could not use its state while its VM is parked. */
   requireReleasable(done: Completion<void>): void;
   freeze(done: Completion<void>): void;
   thaw(done: Completion<void>): void;
+  /** Takes back the lock that `confirmReleased` gave up. Fails if another swtpm has it. */
+  relock(done: Completion<void>): void;
   kill(done: Completion<void>): void;
 }

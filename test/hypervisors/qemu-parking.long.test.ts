@@ -1,6 +1,6 @@
 /** Parks a real QEMU of each supported release, and starts a second one on its storage. */
 import assert from 'node:assert/strict';
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync, type StdioOptions, spawn, spawnSync } from 'node:child_process';
 import {
   existsSync,
   mkdirSync,
@@ -14,6 +14,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
+import { fileLocksOf } from '../../src/hypervisors/process/find.ts';
 import { qemuGuest } from '../../src/hypervisors/qemu/driver/handle.ts';
 import { qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import type { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
@@ -29,6 +30,7 @@ execFileSync('node', ['scripts/guests/counter.mjs', firmware, 'button', 'SUSPEND
 execFileSync('node', ['scripts/guests/counter.mjs', writer, 'writer']);
 
 const MACHINE = ['-machine', 'pc,accel=tcg', '-m', '16', '-nodefaults', '-display', 'none'];
+const SWTPM_STDIO: StdioOptions = ['ignore', 'ignore', 'pipe', 'pipe'];
 
 const park = (guest: RealQemuGuest) => toPromise<void>((done) => guest.parking.park(done));
 const unpark = (guest: RealQemuGuest) => toPromise<void>((done) => guest.parking.unpark(done));
@@ -193,35 +195,74 @@ for (const suite of [['--suite', 'bookworm'], []]) {
     assert.deepEqual([await statusOf(adopted), adopted.parking.isParked], ['running', false]);
   });
 
-  test(`QEMU ${version}: a VM whose swtpm cannot release its lock is not parked, and keeps running with its locks`, async (t) => {
-    const { guest, disk, tpm } = await startVm(t, qemu, true);
-    await assert.rejects(park(guest), /its swtpm cannot release its lock/);
-    assert.equal(await toPromise((done) => guest.state(done)), 'running');
-    await assert.rejects(
-      toPromise((done) => guest.images(done)),
-      /cannot reach/,
-    );
+  test(`QEMU ${version}: a second swtpm can lock a parked VM's TPM state, until the VM continues`, async (t) => {
+    const { guest, tpm, restartAgent } = await startVm(t, qemu, true);
     assert.equal(startSecondSwtpm(tpm), false);
-    assert.match(String(spawnSync('qemu-io', ['-c', 'read 0 4k', disk]).stderr), /lock/);
-    await unpark(guest);
-    assert.equal(await statusOf(guest), 'running');
-    await assert.rejects(park(guest));
-    await kill(guest);
+    await park(guest);
+    await park(guest);
+    assert.equal(startSecondSwtpm(tpm), true);
+    const adopted = await restartAgent();
+    await unpark(adopted);
+    assert.equal(await statusOf(adopted), 'running');
+    assert.equal(startSecondSwtpm(tpm), false);
+    await park(adopted);
+    await kill(adopted);
     assert.ok(!existsSync(join(stateDirectoryOf(tpm), 'left')));
     assert.equal(startSecondSwtpm(tpm), true);
   });
+
+  test(`QEMU ${version}: a parked VM does not continue while another swtpm has its TPM state`, async (t) => {
+    const { guest, tpm } = await startVm(t, qemu, true);
+    await park(guest);
+    const successor = spawn('swtpm', secondSwtpmArguments(tpm), { stdio: SWTPM_STDIO });
+    t.after(() => successor.kill('SIGKILL'));
+    await until(() => fileLocksOf(successor.pid ?? 0).length > 0, 'it has the lock');
+    await assert.rejects(unpark(guest), /another swtpm has the lock/);
+    assert.ok(guest.process.isFrozen());
+  });
+
+  for (const job of ['drive-backup', 'drive-mirror']) {
+    test(`QEMU ${version}: parking cancels a ${job}, and the VM keeps its disk`, async (t) => {
+      const { guest, disk, start } = await startVm(t, qemu);
+      await diskIo(guest, 'write -P 9 4M 8M');
+      const copy = { device: 'disk', target: `${disk}.copy`, format: 'qcow2', sync: 'full' };
+      await ask(guest, job, { ...copy, speed: 1 });
+      await park(guest);
+      assert.equal(spawnSync('qemu-io', ['-c', 'read -P 9 4M 8M', disk]).status, 0);
+      await unpark(guest);
+      assert.deepEqual(await ask(guest, 'query-block-jobs'), []);
+      assert.equal(await statusOf(guest), 'running');
+      await assert.rejects(start(), /lock/);
+    });
+  }
+
+  for (const writable of [true, false]) {
+    test(`QEMU ${version}: parking ${writable ? 'closes a writable' : 'keeps a read-only'} NBD export`, async (t) => {
+      const { guest, disk, start } = await startVm(t, qemu);
+      await ask(guest, 'nbd-server-start', { addr: { type: 'unix', data: { path: `${disk}.s` } } });
+      // The guest's device shares its disk with no other writer.
+      await ask(guest, 'blockdev-add', { driver: 'null-co', 'node-name': 'other' });
+      await ask(guest, 'nbd-server-add', { device: writable ? 'other' : 'disk', writable });
+      await park(guest);
+      await kill(await start());
+      await unpark(guest);
+      assert.equal((await ask<unknown[]>(guest, 'query-block-exports')).length, writable ? 0 : 1);
+      assert.equal(await diskIo(guest, 'write -q 0 4k'), '');
+    });
+  }
 }
 
 function stateDirectoryOf(tpm: string): string {
   return dirname(realpathSync(join(tpm, 'tpm2-00.permall')));
 }
 
+function secondSwtpmArguments(tpm: string): string[] {
+  const state = ['--tpmstate', `dir=${stateDirectoryOf(tpm)}`, '--flags', 'not-need-init'];
+  return ['chardev', '--tpm2', '--fd', '3', ...state];
+}
+
 /** Whether it got the lock. If so, it runs until its time is up. */
 function startSecondSwtpm(tpm: string): boolean {
-  const state = ['--tpmstate', `dir=${stateDirectoryOf(tpm)}`, '--flags', 'not-need-init'];
-  const { stderr } = spawnSync('swtpm', ['chardev', '--tpm2', '--fd', '3', ...state], {
-    stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
-    timeout: 1_000,
-  });
-  return !/lock/i.test(String(stderr));
+  const options = { stdio: SWTPM_STDIO, timeout: 1_000 };
+  return !/lock/i.test(String(spawnSync('swtpm', secondSwtpmArguments(tpm), options).stderr));
 }

@@ -27,7 +27,13 @@ export function simProcessStorage(
     );
   return {
     // The model has no TPM.
-    tpm: { requireReleasable: succeed, freeze: succeed, thaw: succeed, kill: succeed },
+    tpm: {
+      requireReleasable: succeed,
+      freeze: succeed,
+      thaw: succeed,
+      relock: succeed,
+      kill: succeed,
+    },
     parkingRecord: {
       read: () => processOf().parkingProgress,
       write: (progress) => {

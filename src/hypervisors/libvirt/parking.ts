@@ -2,7 +2,7 @@
  * Parks a domain. libvirtd pauses and resumes it, because that also releases and takes back the
  * leases of its lock manager.
  */
-import type { DomainState, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
+import type { DomainState, ForeignJob, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import type { Completion } from '../../util/errors.ts';
 import { call, type Steps, trySteps } from '../../util/steps.ts';
 import { Parking } from '../process/parking.ts';
@@ -34,6 +34,11 @@ export function domainParking(domain: Domain, isBusy: () => boolean): Parking {
         yield* trySteps(ask<void>((libvirt, next) => libvirt.abortJob(id, next)));
         yield* endJob(host, id.name, domain.job);
         if (yield* ask<boolean>((libvirt, next) => libvirt.hasJob(id, next))) return null;
+      }
+      // A backup, a dump or a save can be repeated, but the VM's memory cannot be had again.
+      if (yield* ask<ForeignJob | null>((libvirt, next) => libvirt.foreignJob(id, next))) {
+        yield* trySteps(ask<void>((libvirt, next) => libvirt.abortJob(id, next)));
+        return null;
       }
       const { state } = yield* ask<DomainState>((libvirt, next) => libvirt.state(id, next));
       return state === 'running';

@@ -12,8 +12,6 @@ const TPM_STATES = '/var/lib/libvirt/swtpm';
 const PLAIN_IMAGE = `${SHARED}/plain.qcow2`;
 /** `raw`, `qcow2` and `uefi` are domains, and `plain` is a QEMU that dwcp starts. */
 const PROTECTED = ['raw', 'qcow2', 'uefi', 'plain'] as const;
-/** The swtpm of `uefi` cannot release its lock, so an outage kills that VM. */
-const PARKABLE = PROTECTED.filter((vm) => vm !== 'uefi');
 const UNPROTECTED_BY_HOST = { a: 'idle-a', c: 'idle-c' } as const;
 
 const lab = new LibvirtCluster({ hasDefaultElection: true });
@@ -109,18 +107,17 @@ async function pauseCounts(): Promise<readonly number[]> {
   return journals.map((journal) => journal.split('cannot renew its lease').length - 1);
 }
 
-test('after three minutes without any link, every protected VM runs again, with its memory if it could be paused', async () => {
-  const original = processes(PARKABLE);
+test('after three minutes without any link, every protected VM continues with its memory', async () => {
+  const original = processes();
   for (const host of ['a', 'b']) await lab.cut(host);
   await keepWorking(Object.values(UNPROTECTED_BY_HOST), 30);
   const output = serialOutput(lab.host('a'), 'raw');
   await keepWorking(Object.values(UNPROTECTED_BY_HOST), 150);
   assert.equal(serialOutput(lab.host('a'), 'raw'), output, 'a protected VM is paused');
-  assert.deepEqual(copiesOf('uefi'), []);
 
   for (const host of ['a', 'b']) await lab.heal(host);
   await allIsWell();
-  assert.deepEqual(processes(PARKABLE), original);
+  assert.deepEqual(processes(), original);
   await assertUnprotectedNeverPaused();
 });
 

@@ -32,7 +32,7 @@ find_tpm_state() {
 }
 
 has_tpm_state() {
-  [ "$(find "$state" -type f ! -name .lock 2>/dev/null)" ]
+  [ "$(find "$state" -type f ! -name '.lock*' 2>/dev/null)" ]
 }
 
 copy_tpm_state() {

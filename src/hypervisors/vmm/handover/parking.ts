@@ -1,6 +1,8 @@
 /** The steps that park a QEMU, whichever driver manages it. */
 import type { Clock } from '../../../ports/clock.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { isRefusal } from '../../../protocols/migration/errors.ts';
+import { cancelBlockJobs, closeExports } from '../../../protocols/vmm/handover/image-users.ts';
 import { reacquireImages, releaseImages } from '../../../protocols/vmm/handover/images.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { isPausedByDwcp, runStateOf } from '../../../protocols/vmm/status.ts';
@@ -10,8 +12,8 @@ import { call, runSteps, type Steps, sleep, trySteps } from '../../../util/steps
 import type { ParkingSteps } from '../../process/parking.ts';
 import { qmpSequenceSteps } from '../run-qmp-sequence.ts';
 
-const MIGRATION_END_TIMEOUT_US = 10_000_000;
-const MIGRATION_POLL_INTERVAL_MS = 10;
+const JOB_END_TIMEOUT_US = 10_000_000;
+const JOB_POLL_INTERVAL_MS = 10;
 const UNPARK_RETRY_DELAY_MS = 1_000;
 
 /** A QEMU as its driver reaches it past the latch. */
@@ -24,7 +26,7 @@ export interface ParkableQemu
   isFreezingForSwitchover(): boolean;
   /** Called as parking begins, and after it has been undone. Must not wait for a disk. */
   onParkedChanged?(isParked: boolean): void;
-  /** Cancels any migration. Null while that may still pause or resume the VM, and then whether it runs. */
+  /** Cancels any migration or job of the hypervisor. Null while that may still pause or resume the VM, and then whether it runs. */
   settle(): Steps<boolean | null>;
   pause(): Steps<unknown>;
   resume(): Steps<unknown>;
@@ -48,20 +50,22 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
     if (progress !== null) record.write({ ...progress, isReleased });
   }
 
+  /** Repeats `look` until its answer is not null. */
+  function* waitUntil<T>(obstacle: string, look: () => Steps<T | null>): Steps<T> {
+    const deadlineUs = clock.nowUs() + JOB_END_TIMEOUT_US;
+    while (clock.nowUs() <= deadlineUs) {
+      const answer = yield* look();
+      if (answer !== null) return answer;
+      yield* sleep(clock, JOB_POLL_INTERVAL_MS);
+    }
+    throw new DwcpError('ERR_DWCP_TIMEOUT', `cannot park "${vm}": ${obstacle}`);
+  }
+
   function* pause(): Steps<void> {
     // A VM that cannot be parked runs on until its deadline, which a renewal may still move.
     yield* call<void>((done) => storage.tpm.requireReleasable(done));
-    const deadlineUs = clock.nowUs() + MIGRATION_END_TIMEOUT_US;
     qemu.liftThrottle();
-    let isRunning = yield* qemu.settle();
-    for (; isRunning === null; isRunning = yield* qemu.settle()) {
-      if (clock.nowUs() > deadlineUs)
-        throw new DwcpError(
-          'ERR_DWCP_TIMEOUT',
-          `cannot park "${vm}": a migration or a command does not end`,
-        );
-      yield* sleep(clock, MIGRATION_POLL_INTERVAL_MS);
-    }
+    const isRunning = yield* waitUntil('a migration, a job or a command does not end', qemu.settle);
     // Recorded first, or the next agent would take the pause for an operator's.
     record.write({
       wasRunning: isRunning || record.read()?.wasRunning === true,
@@ -74,9 +78,24 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
   function* release(): Steps<void> {
     // An earlier attempt may have frozen the swtpm, for which an old QEMU would wait.
     yield* call<void>((done) => storage.tpm.thaw(done));
-    yield* qmpSequenceSteps(qemu, releaseImages(vm));
+    yield* waitUntil('a block job does not end', function* () {
+      return (yield* qmpSequenceSteps(qemu, cancelBlockJobs())) ? null : true;
+    });
+    yield* releaseImagesDespiteExports();
     yield* call<void>((done) => storage.tpm.freeze(done));
     recordRelease(true);
+  }
+
+  /** Only a writable export is in the way, and QEMU does not tell which are. */
+  function* releaseImagesDespiteExports(): Steps<void> {
+    const released = yield* trySteps(qmpSequenceSteps(qemu, releaseImages(vm)));
+    if (released.ok) return;
+    if (!isRefusal(released.error) || !(yield* qmpSequenceSteps(qemu, closeExports())))
+      throw released.error;
+    yield* waitUntil('an NBD export does not end', function* () {
+      return (yield* qmpSequenceSteps(qemu, closeExports())) ? null : true;
+    });
+    yield* qmpSequenceSteps(qemu, releaseImages(vm));
   }
 
   function* confirm(): Steps<void> {
@@ -85,6 +104,7 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
   }
 
   function* reacquire(): Steps<void> {
+    yield* call<void>((done) => storage.tpm.relock(done));
     yield* call<void>((done) => storage.tpm.thaw(done));
     qemu.thaw();
     mustResume = false;

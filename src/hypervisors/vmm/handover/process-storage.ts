@@ -1,7 +1,6 @@
 /** The `HandoverStorageControl` port for a real process. */
 
 import { spawn } from 'node:child_process';
-import { constants } from 'node:fs';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import { nativeProgramPath } from '../../../util/checkout.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -13,9 +12,10 @@ import {
   openFdPathsOf,
   workingDirectoryOf,
 } from '../../process/find.ts';
-import { storage, withFile } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import { resolveImagePath } from '../inventory.ts';
 import { requireOpenFilesAnswer } from '../open-storage.ts';
+import { flushFileOf } from './flush-file.ts';
 import { parkingRecordOf } from './parking-record.ts';
 import { type FindSwtpm, SwtpmControl } from './tpm.ts';
 
@@ -38,7 +38,7 @@ export function processStorage(
     confirmReleased: (done) =>
       completeFromPromise(async () => {
         refuseWriteLocks(pid);
-        await Promise.all([flushOpenFiles(pid, null), tpm.confirmReleased()]);
+        await Promise.all([flushOpenFiles(pid, null), tpm.release()]);
       }, done),
     requireAnswers: (done) =>
       completeFromPromise(() => requireOpenFilesAnswer(pid, 'images'), done),
@@ -63,21 +63,13 @@ function refuseWriteLocks(pid: number): void {
 /** Null stands for all of the process's files. */
 async function flushOpenFiles(pid: number, files: readonly string[] | null): Promise<void> {
   try {
-    for (const descriptor of await descriptorPathsOf(pid, files)) {
-      await withFile(descriptor, constants.O_RDONLY, (file) =>
-        storage.fdatasync(file).catch(ignoreUnsyncableError),
-      );
-    }
+    for (const descriptor of await descriptorPathsOf(pid, files))
+      await flushFileOf(pid, descriptor);
   } catch (error) {
     const what = `cannot flush the source host's cache of ${files?.join(', ') ?? "the VM's files"}: ${toDwcpError(error).message}`;
     const hint = 'Check that storage on the source. With cache=none, QEMU flushes it by itself.';
     throw new DwcpError('ERR_DWCP_STORAGE', what, { hint });
   }
-}
-
-/** A file system that cannot be written, such as a disc's, has nothing to flush. */
-function ignoreUnsyncableError(error: NodeJS.ErrnoException): void {
-  if (error.code !== 'EINVAL') throw error;
 }
 
 /**
