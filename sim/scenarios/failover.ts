@@ -25,6 +25,8 @@ const DRILLS = [
 const PROBES = [
   'a VM was claimed for an expired lease',
   'a parked VM was claimed',
+  'a parked VM continued from its saved memory',
+  'a VM failed over while its memory was saved',
   'the guard killed a VM',
   'a VM would not die',
   'the guard froze a VM',

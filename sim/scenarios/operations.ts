@@ -70,6 +70,7 @@ export function operationsScenario({
       rule('copies', ({ site }) => site.copies.poll() ?? null),
       rule('one-runner', ({ checks }) => checks.oneRunner.check()?.message ?? null),
       rule('leases', ({ checks }) => checks.leaseClaims.check()),
+      rule('saved-memory', ({ checks }) => checks.savedMemory.check()),
       rule('last-write', ({ checks }) => checks.lastWrite.check()),
       rule('held-copies', ({ checks }) => checks.heldCopies.check()),
       rule('devices-left', ({ site }) => frozenTooEarly(site.agents.log)),

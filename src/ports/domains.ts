@@ -3,6 +3,7 @@
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 import type { DomainId } from './libvirt/daemon.ts';
+import type { SavedMemories } from './libvirt/saved-memory.ts';
 import type { WritableDisk } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 
@@ -173,12 +174,16 @@ export interface DomainStartOptions {
   readonly isHome: boolean;
   /** A shared disk, beside which the domain's UEFI variables move first. */
   readonly nvramNeighbor?: string | undefined;
+  /** The log proves that the domain's `savedMemories` are current. It then starts from them, parked. */
+  readonly restoresMemory?: boolean;
   readonly onProgress?: OnProgress;
+  readonly onMemoryLost?: (error: DwcpError) => void;
 }
 
 /** This host's libvirt. A call about a domain waits while the hook runs for that domain. */
 export interface LocalLibvirt {
   readonly hook: DomainHook;
+  readonly savedMemories: SavedMemories;
   isPresent(): boolean;
   /** The host's own settings ask to save domains at its shutdown. */
   savesAtShutdown(): boolean;

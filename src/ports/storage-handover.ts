@@ -83,6 +83,8 @@ export interface ParkingProgress {
   readonly wasRunning: boolean;
   /** QEMU has ended all its I/O, and has given up its images. */
   readonly isReleased: boolean;
+  /** Another process was parked, and this one has its memory. */
+  readonly isRestored?: boolean | undefined;
 }
 
 /** The process that emulates a QEMU's TPM. Each call is idempotent, and does nothing if there is none. */

@@ -18,6 +18,7 @@ const DIRECT_ACCESS = {
   'the data directory': `
     actors/assembly/directory-origin libvirt/real/keep-aside actors/standalone host/records
     memory/memory-guest memory/guest-files host/short-path host/used-mounts system/link-samples
+    libvirt/real/memory-files
     libvirt/real/snapshots qemu/network/pending-commands qemu/passed-sockets qemu/real/files
     qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
     qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,

@@ -4,6 +4,7 @@
  */
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { VolumeClient } from '../../hypervisor/disk/storage-link.ts';
+import { isBeingSaved } from '../../hypervisor/libvirt/memory-files.ts';
 import type { Copy } from '../../operations/journal.ts';
 import type { Site } from '../../operations/site/site.ts';
 
@@ -93,8 +94,10 @@ export class LeaseClaims {
   check(): string | null {
     const { protection, world, machines } = this.#site;
     if (protection === null) return null;
+    // `SavedMemoryUse` checks that a process that is being saved neither runs nor has its images.
     const loose = this.#superseded.find(
-      ({ process }) => process.isAlive && !process.isFrozen && !process.isFrozenByGuard,
+      ({ process }) =>
+        process.isAlive && !process.isFrozen && !process.isFrozenByGuard && !isBeingSaved(process),
     );
     if (loose && !machines[loose.process.simHost.index]?.isIsolated)
       return `${loose.process.vm} was claimed, and its process on ${loose.process.host} is not frozen`;

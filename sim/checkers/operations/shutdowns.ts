@@ -60,7 +60,8 @@ export function watchShutdowns(site: Site): void {
 /** Whether the guests of a host that is shutting down have had all their time, less 1% for clock drift. */
 export function isShutdownOverdue(site: Site, host: SimHost): boolean {
   const { shutdownSinceUs } = site.machine(host);
-  return (
-    shutdownSinceUs !== null && site.world.nowUs - shutdownSinceUs >= SHUTDOWN_TIMEOUT_MS * 990
-  );
+  if (shutdownSinceUs === null) return false;
+  // The clock of a host with a guard drifts by more, and the agent has no other.
+  const clockRate = 1 + (site.protection?.guardOf(host).driftPpm ?? 0) / 1e6;
+  return (site.world.nowUs - shutdownSinceUs) * clockRate >= SHUTDOWN_TIMEOUT_MS * 990;
 }

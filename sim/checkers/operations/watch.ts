@@ -26,6 +26,7 @@ import { LeaseClaims } from './leases.ts';
 import { watchStrayWriters } from './one-writer.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
+import { SavedMemoryUse } from './saved-memory.ts';
 import { watchShutdowns } from './shutdowns.ts';
 import { watchStops } from './stops.ts';
 import { watchThaws } from './thaws.ts';
@@ -35,6 +36,7 @@ export interface SiteChecks {
   readonly oneRunner: OneRunner;
   readonly lastWrite: LastWrite;
   readonly leaseClaims: LeaseClaims;
+  readonly savedMemory: SavedMemoryUse;
   readonly custody: Custody;
   readonly heldCopies: HeldCopies;
   readonly unanswered: Unanswered;
@@ -70,6 +72,7 @@ export function watchSite(site: Site): SiteChecks {
     oneRunner: new OneRunner(site.agents.log),
     lastWrite: new LastWrite(site),
     leaseClaims,
+    savedMemory: new SavedMemoryUse(site),
     custody,
     heldCopies: watchHolds(site),
     unanswered: new Unanswered(site),

@@ -128,7 +128,11 @@ export class SimConnection implements LibvirtConnection {
     });
   }
 
-  /** The model has no saved memory, so this fails as it does on a full disk. */
+  restorePaused(path: string, done: Completion<void>): void {
+    this.#call('restore', done, (reply) => this.#daemon.restorePaused(path, reply));
+  }
+
+  /** The model has no managed save, so this fails as it does on a full disk. */
   managedSave(id: DomainId, done: Completion<void>): void {
     this.#callOnDomain('managedSave', id, done, (_, reply) =>
       reply(refusal('no space left on device')),

@@ -48,6 +48,8 @@ export class SimDomain {
   job: Job | null = null;
   /** The VM was running when its last migration began to copy. */
   wasRunning = false;
+  /** The QEMU that has not run since it was restored from a file. */
+  restoredQemu: SimQemu | null = null;
   /** A SIGTERM is pending. */
   isAskedToEnd = false;
   /** The hook is running, and every call about the domain waits for it. */
@@ -73,7 +75,10 @@ export class SimDomain {
     if (qemu.runState === 'suspended') return { state: 'asleep', pausedBy: null };
     const isSwitched = qemu.runState === 'finish-migrate' || qemu.runState === 'postmigrate';
     const isOwn =
-      isIncoming(job) || qemu.runState === 'prelaunch' || (isSwitched && this.wasRunning);
+      isIncoming(job) ||
+      qemu === this.restoredQemu ||
+      qemu.runState === 'prelaunch' ||
+      (isSwitched && this.wasRunning);
     return { state: 'paused', pausedBy: isOwn ? 'migration' : 'user' };
   }
 

@@ -36,6 +36,8 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     findQemu: host.findQemu,
     records: host.records,
+    savedMemories: host.savedMemories,
+    memoryFiles: host.memoryFiles,
     findUnmetNeeds: host.findUnmetNeeds,
     checkXml: host.checkXml,
     checkXmlAndFiles: host.checkXmlAndFiles,

@@ -1,6 +1,7 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
 
 import { openDomainRecords } from '../../../src/hypervisors/libvirt/domain-records.ts';
+import { SavedMemoryRecords } from '../../../src/hypervisors/libvirt/saved-memories.ts';
 import { passThroughCarrier } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
@@ -61,6 +62,8 @@ export class LibvirtMachine {
 
   ports(): LibvirtDriverHost {
     const { guests, daemon, keepers } = this;
+    const memoryFiles = daemon.memoryFiles.port((pid) => this.qemu(pid));
+    const { records } = storageOf(guests.host);
     return {
       clock: guests.host.clock,
       daemon: {
@@ -72,11 +75,10 @@ export class LibvirtMachine {
           ),
       },
       hook: { preserveImageOwners: () => {}, preserveParkedImageOwners: () => {} },
-      records: openDomainRecords(
-        storageOf(guests.host).records,
-        `${dataDirOf(guests.host)}/domains`,
-      ),
+      records: openDomainRecords(records, `${dataDirOf(guests.host)}/domains`),
       snapshots: this.#snapshots(),
+      savedMemories: new SavedMemoryRecords(records, memoryFiles, dataDirOf(guests.host)),
+      memoryFiles,
       streams: this.#streams(),
       ram: simDomainRam(this.guests, (pid) => this.qemu(pid)),
       disks: this.#disks(),

@@ -13,6 +13,7 @@ import { idOf, qemuSpecOf } from './definition.ts';
 import { type Client, refusal, SimDomain } from './domain.ts';
 import { SimHook } from './hook.ts';
 import { abandonJob, recoverJob } from './jobs.ts';
+import { SimMemoryFiles } from './memory-files.ts';
 
 const EVENT_NUMBERS = { suspended: 3, resumed: 4, stopped: 5 } as const;
 const STEP_US = [30, 1_500] as const;
@@ -21,6 +22,7 @@ const LAUNCH_US = [2_000, 60_000] as const;
 export class SimLibvirtd {
   readonly guests: HostGuests;
   readonly hook: SimHook;
+  readonly memoryFiles: SimMemoryFiles;
   readonly clients: Set<Client> = new Set();
   /** The domains whose log ends with a migration. */
   readonly migratedDomains: Set<string> = new Set();
@@ -43,6 +45,7 @@ export class SimLibvirtd {
   constructor(guests: HostGuests) {
     this.guests = guests;
     this.hook = new SimHook(guests);
+    this.memoryFiles = new SimMemoryFiles(guests);
     guests.host.whenCrashed(() => {
       for (const client of this.clients) this.release(client, 'agent');
     });
@@ -124,6 +127,19 @@ export class SimLibvirtd {
     });
   }
 
+  restorePaused(path: string, done: Completion<void>): void {
+    const image = this.memoryFiles.imageByPath.get(path);
+    if (image === undefined) return done(refusal(`Failed to open file '${path}'`));
+    const domain = this.entryFor(image.xml);
+    domain.enqueueCall(true, done, () =>
+      this.launch(domain, image.xml, false, done, (qemu) => {
+        this.memoryFiles.load(image, qemu);
+        domain.restoredQemu = qemu;
+        done(succeeded(undefined));
+      }),
+    );
+  }
+
   resume(domain: SimDomain, done: Completion<void>): void {
     domain.enqueueCall(true, done, () => {
       if (domain.qemu?.runs) return done(refusal('domain is already running'));
@@ -163,8 +179,10 @@ export class SimLibvirtd {
       started.value.block.onThreshold = (event) => {
         for (const client of this.clients) client.onThreshold?.(domain.id, event);
       };
-      started.value.onRunningChanged = () =>
+      started.value.onRunningChanged = () => {
+        domain.restoredQemu = null;
         this.#announce(domain, started.value.runs ? 'resumed' : 'suspended');
+      };
       then(started.value);
     };
     const migrationId = textAt(parseXml(xml), `metadata/${MIGRATION_ID_ELEMENT}`) ?? null;

@@ -27,6 +27,7 @@ import { leaseDrill } from './leases.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { shutdownDrill } from './reboots.ts';
 import { awaitRestarts, endDrill } from './restarts.ts';
+import { savedMemoryDrill } from './saved-memory.ts';
 import { survivalDrill } from './survival.ts';
 
 export interface FinalChecks {
@@ -84,7 +85,8 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
       holds(op, () => libvirtLeftover(site)),
     );
   if (site.protection !== null) {
-    yield* op.chance(35) ? survivalDrill(op) : leaseDrill(op);
+    if (site.libvirt !== null && op.chance(40)) yield* savedMemoryDrill(op);
+    else yield* op.chance(35) ? survivalDrill(op) : leaseDrill(op);
     yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
     yield* demand(op, 'way-out', 60, () => startAll(op, custody));
     return null;

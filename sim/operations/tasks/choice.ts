@@ -23,6 +23,7 @@ import {
   shutDownSite,
 } from './outages.ts';
 import { anyPlan } from './plans.ts';
+import { powerFailure } from './power-failure.ts';
 import { rebootAllInOrder, rebootInOrder } from './reboots.ts';
 import { damageRecord } from './records.ts';
 import { release } from './releases.ts';
@@ -71,6 +72,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   },
   outlastLease: { needs: 'protection', weight: 30, run: outlastLease },
   causeFreeze: { needs: 'protection', weight: 20, run: causeFreeze },
+  powerFailure: { needs: 'protection', weight: 3, run: powerFailure },
   changeProtection: { needs: 'protection', weight: 5, run: changeProtection },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
   backUp: { needs: 'lostDirectories', weight: 1, altersCluster: true, run: takeBackups },

@@ -75,6 +75,8 @@ export class GuestTable {
         return this.#removeRecordAgain(message.name, message.epoch, context);
       case 'observed':
         if (message.state === 'running') this.#pauseIfDifferent(message.guest, context);
+        if (this.#guests.get(message.guest.reference.name)?.awaitsLease)
+          this.#resumeUnlessMigrating(message.guest, context);
         this.#askForFaultIfChanged(message.guest, message.state, context);
         return this.#onStateObserved(message.guest, message.state, message.workload);
       case 'faultChecked':
@@ -125,7 +127,9 @@ export class GuestTable {
     // `#track` deletes the stored note that says that the VM is off. Write the VM's record first,
     // so that a crash in between leaves at least one of the two.
     context.effect(() => this.#store({ reference: guest.reference, epoch }, onRecorded));
-    this.#track(guest, epoch, 'running', context).isRecorded = false;
+    const managed = this.#track(guest, epoch, 'running', context);
+    managed.isRecorded = false;
+    managed.awaitsLease = guest.parking.isRestored === true;
     this.#poller.pollState(guest, context);
   }
 
@@ -428,7 +432,10 @@ export class GuestTable {
     if (managed?.guest !== guest) return;
     managed.needsResume = managed.migrationId !== null;
     if (managed.needsResume || managed.difference !== null) return;
-    context.effect(() => guest.unfreeze(this.#reportFailure));
+    managed.awaitsLease =
+      guest.parking.isRestored === true &&
+      !this.#options.view.mayRestoredVmRun(guest.reference.name, managed.epoch);
+    if (!managed.awaitsLease) context.effect(() => guest.unfreeze(this.#reportFailure));
   }
 
   /** Kills the local copy of a VM that this host no longer owns according to the log. */

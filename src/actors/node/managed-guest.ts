@@ -31,6 +31,8 @@ export interface ManagedGuest {
    * resumed then, so it may still have to be resumed if the migration fails.
    */
   needsResume: boolean;
+  /** The log has confirmed this host as owner of a restored VM, which waits for a renewal. */
+  awaitsLease?: boolean;
 }
 
 /**

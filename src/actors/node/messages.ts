@@ -11,7 +11,13 @@ import type {
   MigrateOptions,
   MigrationReceipt,
 } from '../../api.ts';
-import type { Guest, GuestReference, WorkloadReport } from '../../ports/hypervisor.ts';
+import type {
+  Guest,
+  GuestReference,
+  ParkedSaveOptions,
+  VmRun,
+  WorkloadReport,
+} from '../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../ports/migration.ts';
 import type {
   OwnershipAnswer,
@@ -99,7 +105,13 @@ export type NodeCommand =
       readonly done: Completion<void>;
     }
   /** Saves a VM's memory for its host's shutdown, which ends its process. */
-  | { readonly type: 'saveGuest'; readonly guestName: string; readonly done: Completion<void> }
+  | {
+      readonly type: 'saveGuest';
+      readonly guestName: string;
+      /** Null if the cluster's data format could never prove a parked VM's memory current. */
+      readonly ifParked: (Omit<ParkedSaveOptions, 'run'> & Pick<VmRun, 'cluster'>) | null;
+      readonly done: Completion<void>;
+    }
   | { readonly type: 'release'; readonly guestName: string; readonly done: Completion<void> }
   | {
       readonly type: 'cancel';

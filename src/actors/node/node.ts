@@ -240,7 +240,7 @@ export class NodeState {
       case 'unpark':
         return this.#operatorCommands.parkOrUnpark(message, context);
       case 'saveGuest':
-        return this.#operatorCommands.saveGuest(message.guestName, message.done, context);
+        return this.#operatorCommands.saveGuest(message, context);
       case 'resumeGuest':
         return this.#operatorCommands.resumeGuest(message, context);
       case 'guestExited':

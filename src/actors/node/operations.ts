@@ -229,7 +229,10 @@ export class OperatorCommands {
   }
 
   /** Memory that arrived different is not saved, because its next start would have forgotten that. */
-  saveGuest(name: string, done: Completion<void>, context: NodeContext): void {
+  saveGuest(
+    { guestName: name, ifParked, done }: NodeMessage & { type: 'saveGuest' },
+    context: NodeContext,
+  ): void {
     const managed = this.#dependencies.guests.get(name);
     const saver = managed?.guest.saver;
     if (!managed || !saver) return this.#refuseUnmanaged(name, done, context);
@@ -240,7 +243,11 @@ export class OperatorCommands {
       return refuse(differenceError(name, this.#dependencies.options.id, 'arrived'));
     managed.isShuttingDownWithHost = true;
     managed.endReason = END_REASONS.savedAtShutdown;
-    context.effect(() => saver.save(done));
+    if (ifParked === null || !managed.guest.parking.isLatched)
+      return context.effect(() => saver.save(done));
+    managed.endReason = END_REASONS.parkedAtShutdown;
+    const run = { cluster: ifParked.cluster, epoch: managed.epoch };
+    context.effect(() => saver.saveParked({ run, leaveGuard: ifParked.leaveGuard }, done));
   }
 
   resumeGuest(

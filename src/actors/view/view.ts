@@ -111,6 +111,8 @@ export class NodeView {
   guard: Outcome<Watchdog> | null = null;
   /** The shared disk beside which a VM's UEFI variables must move, so that it can be protected. */
   nvramNeighborOf: (vm: string) => string | undefined = () => undefined;
+  /** Whether a VM that was restored from a parked VM's memory may continue. */
+  mayRestoredVmRun: (vm: string, epoch: number) => boolean = () => false;
   /** Whether a VM that went down with this host during its switchover should boot again. */
   shouldBootLostArrival: (vm: string, epoch: number) => boolean = () => false;
   /** What the embedder does before a VM may run here. */

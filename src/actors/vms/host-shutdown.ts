@@ -11,6 +11,7 @@ import {
   type ShutdownEffect,
   type ShutdownInput,
 } from '../../protocols/vms/host-shutdown.ts';
+import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
 import { tellOrFail } from '../calls.ts';
 import type { ClusterEvents } from '../events/cluster-events.ts';
@@ -36,6 +37,9 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
   readonly savesDomains: () => boolean;
   /** Brings the log up to date with a domain, so that no other host starts one that has saved memory. */
   readonly reconcileDomain: (vm: string, done: Completion<void>) => void;
+  readonly log: HostKnowledge['log'];
+  /** For a parked VM that never runs again. */
+  readonly leaveGuard: (vm: string, done: Completion<void>) => void;
   readonly placement: SpawnedPlacement;
 }
 
@@ -181,17 +185,21 @@ class ShutdownActor {
   }
 
   #save(vm: string, context: Context): void {
-    const { node, reconcileDomain } = this.#dependencies;
+    const { node, reconcileDomain, log, leaveGuard } = this.#dependencies;
     this.#saveByVm.set(vm, 'running');
     const ended = context.completion<void>((outcome) => ({ type: 'saveEnded', vm, outcome }));
     const done: Completion<void> = (saved) => reconcileDomain(vm, () => ended(saved));
-    context.effect(() => tellOrFail(node, { type: 'saveGuest', guestName: vm, done }, ended));
+    const cluster = log().format.hasPreviousEpochs ? log().upgrade.identity : null;
+    const ifParked = cluster === null ? null : { cluster, leaveGuard: leaveGuard.bind(null, vm) };
+    context.effect(() =>
+      tellOrFail(node, { type: 'saveGuest', guestName: vm, ifParked, done }, ended),
+    );
   }
 
   #onSaveEnded(vm: string, outcome: Outcome<void>, context: Context): void {
     this.#saveByVm.set(vm, outcome.ok ? 'saved' : 'failed');
     const what = outcome.ok
-      ? `"${vm}" was saved, and continues once this host is back`
+      ? `"${vm}" was saved, and continues once this host is back, unless it has failed over by then`
       : `cannot save "${vm}": ${outcome.error.message}`;
     context.effect(() => this.#dependencies.warn({ vm }, what));
   }

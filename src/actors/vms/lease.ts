@@ -36,7 +36,9 @@ export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
 type WithoutTime<Input> = Input extends unknown ? Omit<Input, 'nowUs'> : never;
 
 export type LeaseMessage =
-  | WithoutTime<Exclude<HolderInput, { readonly type: 'release' }>>
+  | WithoutTime<Exclude<HolderInput, { readonly type: 'release' | 'abandon' }>>
+  /** Completes once the guard has dropped the VM. */
+  | { readonly type: 'abandon'; readonly vm: string; readonly done: Completion<void> }
   | { readonly type: 'list'; readonly attempt: number }
   | { readonly type: 'listFailed'; readonly attempt: number }
   /** Ends the lease before the agent stops, or else parks the VMs. Always succeeds. */
@@ -86,6 +88,7 @@ class LeaseActor {
   readonly #holder: LeaseHolder;
   readonly #lastTextByVm = new Map<string, string>();
   readonly #releaseWaiters: Completion<void>[] = [];
+  readonly #abandonWaiters: Completion<void>[] = [];
 
   constructor(dependencies: LeaseDependencies, holder: LeaseHolder, context: Context) {
     this.#dependencies = dependencies;
@@ -110,6 +113,7 @@ class LeaseActor {
         type: 'list',
       });
     if (message.type === 'release') this.#releaseWaiters.push(message.done);
+    if (message.type === 'abandon') this.#abandonWaiters.push(message.done);
     if (message.type === 'watched') this.#showGuard(message.outcome, context);
     for (const effect of this.#holder.step({ ...message, nowUs: guard.nowUs() }))
       this.#perform(effect, context);
@@ -120,6 +124,9 @@ class LeaseActor {
       for (const done of this.#releaseWaiters.splice(0))
         context.effect(() => done(succeeded(undefined)));
     if (message.type === 'poll') context.effect(() => suspender.reportPresenceIfAway());
+    if (this.#holder.isGuardCurrent)
+      for (const done of this.#abandonWaiters.splice(0))
+        context.effect(() => done(succeeded(undefined)));
     if (this.#holder.isIdle) this.#lastTextByVm.clear();
     const leaseUs = knowledge.settings()['failover.leaseMs'] * 1000;
     const intervalUs = this.#holder.isIdle

@@ -31,6 +31,7 @@ import type {
   VmRequest,
 } from '../../protocols/vms/procedure.ts';
 import { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
+import { mayRestoredVmRun } from '../../protocols/vms/protection/saved-memory.ts';
 import { survivalOf } from '../../protocols/vms/protection/survival.ts';
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
@@ -204,10 +205,16 @@ export class VmSubsystem {
       shutdownActor({
         ...dependencies,
         unlistedDomains,
+        log: knowledge.log,
+        leaveGuard: (vm, done) =>
+          this.#lease
+            ? tellOrFail(this.#lease.actor, { type: 'abandon', vm, done }, done)
+            : done(succeeded(undefined)),
         savesDomains: () => ports.domains?.savesAtShutdown() === true,
         reconcileDomain: (vm, done) => this.run(new ReconcileDomain(vm, knowledge), done),
       }),
     );
+    dependencies.view.mayRestoredVmRun = (vm, epoch) => mayRestoredVmRun(vm, epoch, knowledge);
     dependencies.view.nvramNeighborOf = (vm) =>
       knowledge.isProtectionWanted(vm)
         ? knowledge.protectionObstacleOf(vm)?.nvramNeighbor
@@ -482,7 +489,8 @@ export class VmSubsystem {
     if (problem !== null) return done(failed(problem));
     const adopt = (onProgress: OnSlowStart, adopted: Completion<unknown>): void => {
       const open = (opened: Completion<Guest>): void => {
-        if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened, onProgress);
+        if (spec.kind === 'libvirt')
+          this.domains.open(vm, spec, opened, { onProgress, knowledge: this.knowledge });
         else ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates, onProgress);
       };
       const isDomain = spec.kind === 'libvirt';

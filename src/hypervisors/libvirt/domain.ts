@@ -38,7 +38,7 @@ export class Domain implements DomainQemu {
   /** Null outside a migration, and for a job that an earlier agent began. */
   job: MigrationJob | null = null;
   /** Set by the domain's guest. */
-  latch: Pick<Parking, 'isLatched' | 'admits'> | null = null;
+  latch: Pick<Parking, 'isLatched' | 'isSaving' | 'admits'> | null = null;
   onThresholdExceeded: (event: ExceededThreshold) => void = () => {};
   #connection: LibvirtConnection | null = null;
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];

@@ -9,6 +9,7 @@ import type {
   MigrationRequestOptions,
   OutgoingMigration,
   OutgoingOptions,
+  ParkedSaveOptions,
   PreflightOptions,
   VmmGuest,
   WorkloadReport,
@@ -50,6 +51,7 @@ import { refuseForeignJobs } from './foreign-jobs.ts';
 import { endJob } from './job.ts';
 import { metadataLaunchFields } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
+import { saveParkedDomain } from './parked-save.ts';
 import { domainParking } from './parking.ts';
 import { removeDomain, SOURCE_MIGRATE_FLAGS } from './removal.ts';
 import {
@@ -220,6 +222,10 @@ export class DomainGuest implements Guest {
 
   save(done: Completion<void>): void {
     this.#runSerialized(this.#save(), done);
+  }
+
+  saveParked(options: ParkedSaveOptions, done: Completion<void>): void {
+    this.#domain.run(saveParkedDomain(this.#domain, this.parking, options), done);
   }
 
   pause(done: Completion<void>): void {

@@ -33,6 +33,7 @@ import { type AdmittedDomain, prepareDomain, refuseIfDomainActive } from './inco
 import { endJob, updateRecord } from './job.ts';
 import { DomainOrphans } from './orphans.ts';
 import { QEMU_DEFAULT_DOWNTIME_MS } from './outgoing.ts';
+import { useUpSavedMemory } from './restore.ts';
 import { validateSnapshots } from './snapshots.ts';
 
 /**
@@ -147,6 +148,7 @@ export class LibvirtHypervisor implements Hypervisor {
         host.records.remove(name);
       }
       updateRecord(host, id, { ...assumedMigrationRecord, sharedDisks, pid: qemu.pid });
+      useUpSavedMemory(host, id, qemu);
       return new DomainGuest(
         new Domain(host, buildDomainReference(id, qemu, baseMemoryBytes(xml))),
       );

@@ -26,10 +26,11 @@ import { withNvram } from '../../protocols/libvirt/shared-nvram.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { missingStateError } from '../../protocols/vms/lost-state.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { attempt, call, runSteps, type Steps, sleep, tryCall, trySteps } from '../../util/steps.ts';
 import { checkHostNeedsAtStart } from './admission.ts';
 import { DEFINITION_XML_FLAGS, keepDefinitionIfChanged } from './changed-definition.ts';
 import { copyLocalNvram } from './disks/nvram.ts';
+import { restoreMemory } from './restore.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -40,13 +41,17 @@ export interface OverlaySearch {
 }
 
 export interface LocalLibvirtDependencies
-  extends Pick<LocalLibvirt, 'declareSharedDisks' | 'activeDomains' | 'retryOrphanCleanup'> {
+  extends Pick<
+    LocalLibvirt,
+    'declareSharedDisks' | 'activeDomains' | 'retryOrphanCleanup' | 'savedMemories'
+  > {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
   readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: LibvirtDriverHost['findQemu'];
   readonly keepDefinition: LibvirtDriverHost['keepDefinition'];
+  readonly memoryFiles: LibvirtDriverHost['memoryFiles'];
   readonly records: Pick<LibvirtDriverHost['records'], 'read'>;
   readonly watchQemuStartProgress?: LibvirtDriverHost['watchQemuStartProgress'];
   readonly copyNvramBeside?: LibvirtDriverHost['copyNvramBeside'];
@@ -73,6 +78,7 @@ const START_TIMEOUT_US = 60_000_000;
 
 export class HostLibvirt implements LocalLibvirt {
   readonly hook: DomainHook;
+  readonly savedMemories: LocalLibvirt['savedMemories'];
   readonly isPresent: () => boolean;
   readonly declareSharedDisks: LocalLibvirt['declareSharedDisks'];
   readonly retryOrphanCleanup: () => void;
@@ -81,6 +87,7 @@ export class HostLibvirt implements LocalLibvirt {
   constructor(dependencies: LocalLibvirtDependencies) {
     this.#dependencies = dependencies;
     this.hook = dependencies.hook;
+    this.savedMemories = dependencies.savedMemories;
     this.declareSharedDisks = dependencies.declareSharedDisks;
     this.isPresent = dependencies.isPresent;
     this.retryOrphanCleanup = dependencies.retryOrphanCleanup;
@@ -249,7 +256,7 @@ export class HostLibvirt implements LocalLibvirt {
     libvirt: LibvirtConnection,
     name: string,
     spec: DomainSpec,
-    { isHome, nvramNeighbor }: DomainStartOptions,
+    { isHome, nvramNeighbor, restoresMemory, onMemoryLost }: DomainStartOptions,
   ): Steps<DwcpError | null> {
     const domain = { name, uuid: spec.uuid };
     const localDomain = yield* lookup(libvirt, name);
@@ -269,6 +276,14 @@ export class HostLibvirt implements LocalLibvirt {
       }
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
+    if (restoresMemory) {
+      const restored = yield* trySteps(restoreMemory(this.#dependencies, libvirt, domain));
+      // After a lost connection, libvirt may still be restoring it.
+      if (restored.ok || restored.error.code === 'ERR_DWCP_CLOSED')
+        return restored.ok ? null : restored.error;
+      onMemoryLost?.(restored.error);
+    }
+    this.savedMemories.discard(name);
     if (nvramNeighbor !== undefined) yield* this.#moveNvram(libvirt, domain, nvramNeighbor);
     const started = yield* tryCall<void>((next) => libvirt.start(domain, next));
     return started.ok ? null : started.error;
@@ -297,7 +312,7 @@ export class HostLibvirt implements LocalLibvirt {
       });
       if (!stateOutcome.ok) problem = stateOutcome.error.message;
       else if (stateOutcome.value.state === 'off') throw errorIfShutOff;
-      else if (stateOutcome.value.pausedBy !== 'migration') {
+      else if (stateOutcome.value.pausedBy !== 'migration' || (yield* this.#isRestored(name))) {
         const guest = yield* tryCall<Guest>((done) => attach(name, sharedDisks, done));
         if (guest.ok) return guest.value;
         // The next poll tells whether it has just exited. Without a QEMU, libvirt may need longer.
@@ -308,6 +323,18 @@ export class HostLibvirt implements LocalLibvirt {
     const what = `"${name}" may be running, but dwcp cannot take control of it: ${problem}`;
     const hint = 'No other host will start it. See its state with: virsh list --all';
     throw new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint });
+  }
+
+  /** libvirt says of such a domain that a migration has paused it, even once its memory is loaded. */
+  *#isRestored(name: string): Steps<boolean> {
+    const saved = this.savedMemories.get(name);
+    const record = this.#dependencies.records.read(name);
+    const id = saved?.stage === 'restoring' ? saved : record?.isPausedSinceRestore && record;
+    if (!id) return false;
+    const hasJob = yield* tryCall<boolean>((done) =>
+      this.#run(done, (libvirt) => call((next) => libvirt.hasJob(id, next))),
+    );
+    return hasJob.ok && !hasJob.value;
   }
 
   #run<T>(done: Completion<T>, work: (libvirt: LibvirtConnection) => Steps<T>): void {

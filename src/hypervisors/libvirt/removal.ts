@@ -12,6 +12,7 @@ import { call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { keepDefinitionIfChanged } from './changed-definition.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
+import { killParkedQemu } from './parked-save.ts';
 
 /** Without `undefineSource`, with which Confirm would also delete the TPM state. */
 export const SOURCE_MIGRATE_FLAGS: number =
@@ -44,6 +45,7 @@ export function* removeDomain(domain: Domain, isKnownMigrationSource = false): S
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   // The other host has the snapshots then.
   const hasSnapshotsOnPeer = isArriving || isFrozenForSwitchover;
+  if (domain.latch?.isSaving) yield* killParkedQemu(domain);
   if (domain.process.isAlive()) yield* killQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {

@@ -134,8 +134,14 @@ export function* saveMemory({ host, id }: Domain): Steps<void> {
   }
 }
 
-export function readState(domain: Domain): Steps<DomainState> {
-  return call((done) => domain.ask((libvirt, next) => libvirt.state(domain.id, next), done));
+export function* readState(domain: Domain): Steps<DomainState> {
+  const state = yield* call<DomainState>((done) =>
+    domain.ask((libvirt, next) => libvirt.state(domain.id, next), done),
+  );
+  if (!domain.record.isPausedSinceRestore) return state;
+  if (state.pausedBy === 'migration') return { ...state, pausedBy: 'user' };
+  attempt(() => domain.updateRecord({ isPausedSinceRestore: undefined }));
+  return state;
 }
 
 /** libvirtd may notice an exit after we do. The domain's own connection is closed by then. */

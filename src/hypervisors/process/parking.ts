@@ -8,7 +8,7 @@ import {
   type ParkingStep,
   parkedError,
 } from '../../protocols/vms/parking.ts';
-import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, callWithThrowAsFailure, type Steps } from '../../util/steps.ts';
 
 type Operation = (done: Completion<void>) => void;
@@ -17,6 +17,7 @@ type Operation = (done: Completion<void>) => void;
 export interface ParkingSteps extends Readonly<Record<ParkingStep, Operation>> {
   /** An earlier agent has left a record that it began to park the VM. */
   readonly wasParked: boolean;
+  isRestored?(): boolean;
   forget(): void;
   freezeKind(): FreezeKind;
 }
@@ -53,6 +54,14 @@ export class Parking implements GuestParking {
     return this.#latch.hasPaused;
   }
 
+  get isRestored(): boolean {
+    return this.isParked && this.#steps.isRestored?.() === true;
+  }
+
+  get isSaving(): boolean {
+    return this.#latch.isSaving;
+  }
+
   /** For the time in which the latch lets nobody ask the VM. */
   get presumedState(): 'running' | 'paused' {
     return this.#wasRunning && !this.hasPaused ? 'running' : 'paused';
@@ -68,6 +77,19 @@ export class Parking implements GuestParking {
   *requireUnparked(action: string): Steps<void> {
     if (this.isLatched) throw parkedError(this.#vm, action);
     if (this.isParked) yield* call<void>((done) => this.unpark(done));
+  }
+
+  /** Completes once no park is under way. */
+  awaitParked(done: Completion<void>): void {
+    if (this.#latch.isParking) this.#parkWaiters.push(done);
+    else this.#answer([done], succeeded(undefined));
+  }
+
+  /** Closes the latch for good. Throws unless the last park has succeeded. */
+  beginSaving(): void {
+    if (!this.#latch.isConfirmed)
+      throw new DwcpError('ERR_DWCP_GUEST_STATE', 'it has not released its storage');
+    this.#send({ type: 'save' });
   }
 
   park(done: Completion<void>, isSwitchoverRecorded = false): void {

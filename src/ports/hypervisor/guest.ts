@@ -56,6 +56,8 @@ export interface GuestParking {
   readonly isParked: boolean;
   /** False while a parked VM may still run, because its pause has not ended or has failed. */
   readonly hasPaused: boolean;
+  /** It is parked because it was restored from the memory of a parked VM. `unfreeze` continues it. */
+  readonly isRestored?: boolean;
   /**
    * Pauses the VM, flushes and releases its storage, and freezes it. After a success the process
    * writes nothing more, even when it is killed. Idempotent. Fails for a process that is frozen
@@ -124,6 +126,23 @@ export interface StoppedGuest extends DescribableGuest {
 export interface MemorySaver {
   /** Writes the VM's memory to a file from which its next start here continues, and ends the process. */
   save(done: Completion<void>): void;
+  /**
+   * The same for a parked VM, without a write to its storage. Unless it fails because the VM is not
+   * fully parked, the VM never runs again in this process, which ends whatever the outcome.
+   */
+  saveParked(options: ParkedSaveOptions, done: Completion<void>): void;
+}
+
+/** Epochs repeat in another cluster, and after a forced recovery, which changes the identity. */
+export interface VmRun {
+  readonly cluster: string;
+  readonly epoch: number;
+}
+
+export interface ParkedSaveOptions {
+  readonly run: VmRun;
+  /** Takes the VM off the list of the guard, which would kill it when it thaws. */
+  readonly leaveGuard: (done: Completion<void>) => void;
 }
 
 /**

@@ -121,6 +121,8 @@ export interface LibvirtConnection {
   resume(domain: DomainId, done: Completion<void>): void;
   /** Presses the power button. */
   shutdown(domain: DomainId, done: Completion<void>): void;
+  /** Starts the domain of a file of `virsh save`, and leaves it paused. */
+  restorePaused(path: string, done: Completion<void>): void;
   managedSave(domain: DomainId, done: Completion<void>): void;
   destroy(domain: DomainId, done: Completion<void>): void;
   autostart(domain: DomainId, done: Completion<boolean>): void;

@@ -22,6 +22,7 @@ import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { SwitchPortData } from './launch-data.ts';
 import type { DomainRam } from './memory.ts';
+import type { MemoryFiles, SavedMemories } from './saved-memory.ts';
 import type { XmlElement } from './xml.ts';
 
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
@@ -36,6 +37,8 @@ export interface LibvirtDriverHost {
   readonly hook: HookState;
   readonly records: DomainRecords;
   readonly snapshots: SnapshotStore;
+  readonly savedMemories: SavedMemories;
+  readonly memoryFiles: MemoryFiles;
   /** Absent in simulations. */
   readonly switchPorts?: SwitchPorts;
   /** See `QemuProcess.guardIgnoreShared`. */
@@ -126,6 +129,8 @@ export interface DomainRecord extends DomainId {
   /** The QEMU that the note is about. Absent until Prepare has started it. */
   readonly pid?: number | undefined;
   readonly keeper?: ProcessId | undefined;
+  /** It has not run since dwcp restored its memory. Until it has, libvirt says that a migration paused it. */
+  readonly isPausedSinceRestore?: true | undefined;
   /**
    * Set from before Begin until the migration is undone, or the source is removed. A note that
    * replaces a lost one has it too, although there may have been no migration.

@@ -4,6 +4,8 @@ export const END_REASONS = {
   forced: 'it was forced off',
   hostShutdown: 'it shut down with its host',
   savedAtShutdown: "its memory was saved for its host's shutdown",
+  parkedAtShutdown:
+    'its host shut down while it was paused for lack of a lease, and tried to save its memory',
   killedAtShutdown: "it was killed, because it did not shut down in time for its host's shutdown",
   guard: 'the guard killed it, because its host did not renew its lease in time',
   guardWithoutAgent: 'its lease ran out while its agent was down, and the guard kills such a VM',

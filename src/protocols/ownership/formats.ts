@@ -48,6 +48,8 @@ export interface DataFormat {
   readonly hasGuards: boolean;
   /** Failover can be suspended, by an operator or by hosts that leave. */
   readonly hasSuspensions: boolean;
+  /** The log knows each VM's epoch before its last, and so that no run came between the two. */
+  readonly hasPreviousEpochs: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
@@ -71,6 +73,7 @@ export const FORMAT_2: DataFormat = {
   finishesStops: false,
   hasGuards: false,
   hasSuspensions: false,
+  hasPreviousEpochs: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -124,6 +127,7 @@ export const FORMAT_7: DataFormat = {
   snapshotMark: '.v7',
   eventKinds: EVENT_KINDS,
   hasSuspensions: true,
+  hasPreviousEpochs: true,
 };
 
 export const FORMATS: readonly DataFormat[] = [

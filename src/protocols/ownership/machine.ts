@@ -267,6 +267,8 @@ export class OwnershipMachine extends ReplicatedState implements Application {
       this.wantedVmStates.suspendEnd(current);
     if (command.type === 'commit' && before !== null && this.#hasStayedStopped(before))
       this.wantedVmStates.recordStop(current);
+    if (current.epoch !== before?.epoch && this.format.hasPreviousEpochs)
+      this.histories.rememberPreviousEpoch(current.vm);
     if (current.epoch !== before?.epoch) return this.histories.onOwnerChanged(current);
     if (command.type === 'prepare' && command.copiesDisks) {
       this.histories.recordDiskCopy(current.vm, command.migrationId);

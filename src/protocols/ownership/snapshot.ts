@@ -27,6 +27,7 @@ export function writeSnapshot(state: ReplicatedState): ByteWriter {
   if (!format.hasIdentity) return writer;
   state.upgrade.write(writer);
   state.histories.write(writer);
+  if (format.hasPreviousEpochs) state.histories.writePreviousEpochs(writer);
   if (format.hasWantedStates) state.wantedVmStates.write(writer);
   if (format.hasLeases) state.leases.write(writer);
   if (format.hasHostLeases) state.hostLeases.write(writer);
@@ -59,6 +60,7 @@ export function readSnapshot(state: ReplicatedState, bytes: Uint8Array): void {
   state.upgrade.read(reader);
   const { format } = state;
   state.histories.read(reader);
+  state.histories.readPreviousEpochs(format.hasPreviousEpochs ? reader : null);
   state.wantedVmStates.read(format.hasWantedStates ? reader : null, format);
   state.leases.read(format.hasLeases ? reader : null);
   state.hostLeases.read(format.hasHostLeases ? reader : null);

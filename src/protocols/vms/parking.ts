@@ -3,7 +3,7 @@
  * storage, so another host may start it. This is the one latch of every driver: from `park` until
  * `unpark`, even if parking fails, a request to resume the VM is only remembered.
  */
-import { unreachable } from '../../util/assert.ts';
+import { assert, unreachable } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 
@@ -14,6 +14,8 @@ type Phase =
   | ParkingStep
   /** Parking has succeeded or failed. */
   | 'held'
+  /** The VM's memory is being saved, and its process never runs again. */
+  | 'saving'
   | 'free';
 
 const AFTER_UNPARK = ['reacquire', 'free'] as const;
@@ -23,7 +25,8 @@ const TRANSITIONS: Transitions<Phase> = {
   release: ['freeze', 'held', ...AFTER_UNPARK],
   freeze: ['confirm', 'held', ...AFTER_UNPARK],
   confirm: ['held', ...AFTER_UNPARK],
-  held: ['pause', 'freeze', 'held', ...AFTER_UNPARK],
+  held: ['pause', 'freeze', 'held', 'saving', ...AFTER_UNPARK],
+  saving: [],
   reacquire: ['resume', 'pause', ...AFTER_UNPARK],
   resume: ['pause', ...AFTER_UNPARK],
 };
@@ -40,6 +43,8 @@ export type ParkingInput =
   /** The log has confirmed this host as owner, or a migration has been aborted. */
   | { readonly type: 'resumeRequested' }
   | { readonly type: 'seenRunning' }
+  /** Only while `isConfirmed`. */
+  | { readonly type: 'save' }
   | { readonly type: 'stepEnded'; readonly outcome: Outcome<void> };
 
 export type ParkingEffect =
@@ -60,6 +65,7 @@ export class ParkingLatch {
   /** Parking has touched the VM. One that a migration froze stays the migration's to thaw. */
   #mustUndo: boolean;
   #hasPaused: boolean;
+  #hasLastParkSucceeded = false;
 
   /** `wasParked` means that an earlier agent has begun to park the VM. */
   constructor(vm: string, wasParked: boolean) {
@@ -84,8 +90,26 @@ export class ParkingLatch {
     return this.#hasPaused;
   }
 
+  /** Every step of parking has succeeded, so the VM's memory agrees with what its storage has. */
+  get isConfirmed(): boolean {
+    return this.#phases.is('held') && this.#hasLastParkSucceeded;
+  }
+
+  get isParking(): boolean {
+    return this.#isParkWanted && !this.#phases.is('held', 'saving');
+  }
+
+  get isSaving(): boolean {
+    return this.#phases.is('saving');
+  }
+
   step(input: ParkingInput): Effects {
+    if (this.isSaving) return this.#refuseWhileSaving(input);
     switch (input.type) {
+      case 'save':
+        assert(this.isConfirmed, 'only a parked VM is saved');
+        this.#phases.enter('saving');
+        return [];
       case 'park':
         return this.#park(input.freeze);
       case 'unpark':
@@ -103,7 +127,16 @@ export class ParkingLatch {
     }
   }
 
+  #refuseWhileSaving({ type }: ParkingInput): Effects {
+    const what = `"${this.#vm}" is being saved, because its host is shutting down`;
+    const outcome = failed(new DwcpError('ERR_DWCP_GUEST_STATE', what));
+    if (type === 'resumeRequested') return [{ type: 'postponeResume' }];
+    if (type === 'park') return [{ type: 'parked', outcome }];
+    return type === 'unpark' ? [{ type: 'unparked', outcome }] : [];
+  }
+
   #park(freeze: FreezeKind): Effects {
+    this.#hasLastParkSucceeded = false;
     this.#isParkWanted = true;
     const overtaken = [
       { type: 'postponeResume' },
@@ -132,6 +165,7 @@ export class ParkingLatch {
     if (outcome.ok && this.#phases.is('pause')) return this.#run('release');
     if (outcome.ok && this.#phases.is('release')) return this.#run('freeze');
     if (outcome.ok && this.#phases.is('freeze')) return this.#run('confirm');
+    this.#hasLastParkSucceeded = outcome.ok;
     this.#phases.enter('held');
     return [{ type: 'parked', outcome }];
   }

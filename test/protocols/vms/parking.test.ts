@@ -75,3 +75,13 @@ test('unparking is repeated after a timeout, and after a refusal only on request
   assert.ok(latch.isParked && !latch.isLatched);
   assert.equal(play(latch, UNPARK), 'reacquire');
 });
+
+test('only a VM whose parking has succeeded can be saved, and nothing resumes it afterwards', () => {
+  const latch = new ParkingLatch('vm', false);
+  play(latch, PARK, DONE, DONE, DONE, failure('ERR_DWCP_STORAGE'));
+  assert.ok(!latch.isConfirmed);
+  play(latch, PARK, DONE, DONE, DONE, DONE);
+  assert.ok(latch.isConfirmed);
+  assert.equal(play(latch, { type: 'save' }, UNPARK, RESUME, PARK, { type: 'seenRunning' }), '');
+  assert.ok(latch.isLatched);
+});

@@ -50,6 +50,7 @@ import type { KnowledgeDependencies } from '../knowledge.ts';
 import { protectionWishOf } from '../put-definition.ts';
 import { UnmanagedDomainDocuments } from './documents.ts';
 import { HookUuidList } from './hook-list.ts';
+import { restoreOptionsOf } from './saved-memory.ts';
 
 export interface DomainDependencies extends KnowledgeDependencies {
   readonly definitions: Shelf<Definition>;
@@ -267,16 +268,27 @@ export class HostDomains {
   }
 
   /** Starts a domain that this host has just registered. */
-  open(vm: string, spec: DomainSpec, done: Completion<Guest>, onProgress: OnProgress): void {
-    const isHome = this.homeHostOf(vm, spec) === this.#dependencies.self;
-    const options = {
-      isHome,
+  open(
+    vm: string,
+    spec: DomainSpec,
+    done: Completion<Guest>,
+    {
       onProgress,
-      nvramNeighbor: this.#dependencies.view.nvramNeighborOf(vm),
-    };
-    this.#withLibvirt(done, (libvirt) =>
-      libvirt.start(vm, spec, options, this.#trackStart(libvirt, vm, spec, done)),
-    );
+      knowledge,
+    }: { readonly onProgress: OnProgress; readonly knowledge: HostKnowledge },
+  ): void {
+    const { self, view, warn } = this.#dependencies;
+    const isHome = this.homeHostOf(vm, spec) === self;
+    const options = { isHome, onProgress, nvramNeighbor: view.nvramNeighborOf(vm) };
+    this.#withLibvirt(done, (libvirt) => {
+      const restore = restoreOptionsOf(vm, libvirt.savedMemories, { knowledge, warn });
+      libvirt.start(
+        vm,
+        spec,
+        { ...options, ...restore },
+        this.#trackStart(libvirt, vm, spec, done),
+      );
+    });
   }
 
   perform(vm: string, action: DomainAction, answer: Completion<VmInput>): void {

@@ -20,6 +20,7 @@ import { receive } from '../../host/receive.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { WriterWatch } from '../writers/watch.ts';
 import type { DomainDependencies, HostDomains } from './domains.ts';
+import { discardOutdatedMemory } from './saved-memory.ts';
 
 export interface WatchDependencies extends Pick<DomainDependencies, 'ownership' | 'warn'> {
   readonly libvirt: LocalLibvirt;
@@ -133,6 +134,7 @@ class DomainWatcher {
     if (ownership.hasCaughtUp?.() === false) return;
     if (this.#xmlParsingWork === null) this.#preparseDomainXml(context);
     if (!runSlice(context, domains.parseDefinitions()).done) return;
+    context.effect(() => discardOutdatedMemory(libvirt.savedMemories, this.#dependencies));
     const uuids = domains.uuids();
     const onHookUpdated = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
     context.effect(() => domains.hookUuidList.syncWithLog(uuids, onHookUpdated));

@@ -63,6 +63,7 @@ const PROCEDURES = {
   start: 196,
   state: 212,
   undefine: 231,
+  restore: 233,
   list: 273,
   jobStatistics: 298,
   begin: 302,
@@ -85,6 +86,7 @@ const LIBVIRT_ERROR_CODES = {
 } as const;
 /** Removes a managed save, which would otherwise refuse the call. Keeps NVRAM and TPM state. */
 const UNDEFINE_FLAGS = 1 | 8 | 64;
+const RESTORE_PAUSED_FLAG = 4;
 const NO_FLAGS = int(0);
 const NO_COOKIE = bytes(new Uint8Array());
 const OFF_STATE: DomainState = { state: 'off', pausedBy: null };
@@ -204,6 +206,8 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
     suspend: (id, done) => ask(done, 'suspend', [domain(id)], ignoreReply),
     resume: (id, done) => ask(done, 'resume', [domain(id)], ignoreReply),
     shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], ignoreReply),
+    restorePaused: (path, done) =>
+      ask(done, 'restore', [text(path), optional(null), int(RESTORE_PAUSED_FLAG)], ignoreReply),
     managedSave: (id, done) => ask(done, 'managedSave', [domain(id), NO_FLAGS], ignoreReply),
     destroy: (id, done) => ask(done, 'destroy', [domain(id)], ignoreReply),
     autostart: (id, done) => ask(done, 'autostart', [domain(id)], readBoolean),

@@ -64,7 +64,7 @@ admit_unguarded() {
 
 # Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
 case $2 in prepare | migrate | stopped | release) ;; *) exit 0 ;; esac
-PATH=/usr/bin:/bin root=\${0%/etc/libvirt/*} uuid= migration=- answer=
+PATH=/usr/bin:/bin root=\${0%/etc/libvirt/*} uuid= migration=- answer= was_parked=
 while IFS= read -r line; do
   case $line in
     '  <uuid>'*) [ "$uuid" ] || { uuid=\${line#*>}; uuid=\${uuid%<*}; } ;;
@@ -76,6 +76,7 @@ done
 protected=$root/run/libvirt/dwcp-$uuid.protected
 parked=${parkedPathsFileOf('$root', '$uuid')}
 tainted=${ownTaintFileOf('$root', '$uuid')}
+[ ! -e "$parked" ] || was_parked=yes
 case $2 in prepare | release) end_protection; [ ! -e "$tainted" ] || rm -f "$tainted" ;; esac
 case $managed in
   *"\${uuid:-none}"*) ;;

@@ -14,7 +14,7 @@ export const COPY_SUFFIX = '.dwcp-copy';
 const DELETION_POLL_INTERVAL_SECONDS = 0.1;
 const DELETION_POLLS_MAX = 100;
 
-/** Shell functions. They use `$root` and `$uuid`, and read the rest of the domain's XML. */
+/** Shell functions. They use `$root`, `$uuid` and `$was_parked`, and read the rest of the domain's XML. */
 export const STATE_SHELL_FUNCTIONS: string = String.raw`copy_nvram() {
   nvram=$(sed -n '/^    <nvram[ >]/,/<\/nvram>/p; /^  <\/os>/q' | written_files)
   [ -f "$nvram" ] && [ -s "$nvram" ] || return
@@ -50,7 +50,8 @@ copy_tpm_state() {
 
 copy_state() {
   xml=$(cat)
-  printf '%s\n' "$xml" | copy_nvram
+  # A parked domain's files may be another host's by now.
+  [ "$was_parked" ] || printf '%s\n' "$xml" | copy_nvram
   printf '%s\n' "$xml" | copy_tpm_state
 }
 

@@ -21,12 +21,14 @@ import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { openDomainRecords } from '../domain-records.ts';
+import { SavedMemoryRecords } from '../saved-memories.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { hasMigrated } from './domain-log.ts';
 import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { keepDefinition, type WarningLogger } from './keep-aside.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
+import { realMemoryFiles } from './memory-files.ts';
 import { monitorTaintOf, noteOwnTaint } from './monitor-taint.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlChecks } from './peer-xml.ts';
@@ -60,12 +62,15 @@ export function realDomainHost(
   const uri = `qemu:///system${socket === DEFAULT_LIBVIRT_SOCKET ? '' : `?socket=${socket}`}`;
   const daemon = libvirtDaemon(socket);
   const { checkXml, checkXmlAndFiles } = peerXmlChecks(options);
+  const memoryFiles = realMemoryFiles(uri);
   return {
     clock: systemClock(),
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
     records: openDomainRecords(REAL_RECORD_FILES, join(dataDir, 'domains')),
     snapshots: openSnapshotStore(join(dataDir, 'domains')),
+    savedMemories: new SavedMemoryRecords(REAL_RECORD_FILES, memoryFiles, dataDir),
+    memoryFiles,
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
     guardIgnoreShared: ({ pid, uuid }) => startIgnoreSharedGuard(pid, [uri, uuid]),
     monitorTaintOf: (id) => monitorTaintOf(socket, id),

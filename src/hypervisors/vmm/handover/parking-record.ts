@@ -17,7 +17,11 @@ const CLEAN_UP_INTERVAL_MS = 60_000;
 /** A record that cannot be read never makes a VM run, and proves no release. */
 const UNKNOWN_PROGRESS: ParkingProgress = { wasRunning: false, isReleased: false };
 
-const schema = z.object({ wasRunning: z.boolean(), isReleased: z.boolean() });
+const schema = z.object({
+  wasRunning: z.boolean(),
+  isReleased: z.boolean(),
+  isRestored: z.boolean().optional(),
+});
 
 let nextCleanUpMs = 0;
 

@@ -134,6 +134,7 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
     runSteps(clock, steps(), done);
   return {
     wasParked: record.read() !== null,
+    isRestored: () => record.read()?.isRestored === true,
     freezeKind,
     pause: run(pause),
     release: run(release),

@@ -38,7 +38,8 @@ export function processStorage(
     confirmReleased: (done) =>
       completeFromPromise(async () => {
         refuseWriteLocks(pid);
-        await Promise.all([flushOpenFiles(pid, null), tpm.release()]);
+        await flushOpenFiles(pid, null);
+        await tpm.release();
       }, done),
     requireAnswers: (done) =>
       completeFromPromise(() => requireOpenFilesAnswer(pid, 'images'), done),

@@ -61,6 +61,7 @@ export class VmHistories {
    * replica.
    */
   #historyByVm = new Map<string, VmHistory>();
+  #previousEpochByVm = new Map<string, number>();
   #lastRevision = 0;
   #totalImageRecordChars = 0;
 
@@ -72,6 +73,16 @@ export class VmHistories {
 
   get(vm: string): VmHistory | null {
     return this.#historyByVm.get(vm) ?? null;
+  }
+
+  /** The VM's epoch before `lastEpoch`, or 0 if that is unknown. */
+  previousEpochOf(vm: string): number {
+    return this.#previousEpochByVm.get(vm) ?? 0;
+  }
+
+  /** Call it before `onOwnerChanged`. */
+  rememberPreviousEpoch(vm: string): void {
+    this.#previousEpochByVm.set(vm, this.get(vm)?.lastEpoch ?? 0);
   }
 
   /** Updates a VM's history when the VM gets a new owner or a new ownership epoch. */
@@ -99,6 +110,7 @@ export class VmHistories {
   /** A forced recovery gave the VM a new epoch, without taking it from a host. */
   onForcedRecovery({ vm, owner, epoch }: Pick<VmOwnership, 'vm' | 'owner' | 'epoch'>): void {
     const before = this.get(vm) ?? EMPTY_HISTORY;
+    this.#previousEpochByVm.delete(vm);
     const clearedFields = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
     this.#historyByVm.set(vm, { ...before, ...clearedFields, lastEpoch: epoch, lastOwner: owner });
   }
@@ -107,6 +119,7 @@ export class VmHistories {
     const unusedHistories = [...this.#historyByVm].filter(([vm]) => !this.#isVmInUse(vm));
     for (const [vm, { images }] of unusedHistories.slice(0, -this.#limits.unusedHistoriesMax)) {
       this.#historyByVm.delete(vm);
+      this.#previousEpochByVm.delete(vm);
       this.#totalImageRecordChars -= imageRecordCharsOf(images);
     }
   }
@@ -188,6 +201,16 @@ export class VmHistories {
     this.#totalImageRecordChars = 0;
     for (const { images } of this.#historyByVm.values())
       this.#totalImageRecordChars += imageRecordCharsOf(images);
+  }
+
+  writePreviousEpochs(writer: ByteWriter): void {
+    for (const vm of this.#historyByVm.keys()) writer.number(this.previousEpochOf(vm));
+  }
+
+  /** Follows `read`. `reader` is null for a snapshot of an earlier format. */
+  readPreviousEpochs(reader: ByteReader | null): void {
+    const vms = [...this.#historyByVm.keys()];
+    this.#previousEpochByVm = new Map(reader && vms.map((vm) => [vm, reader.number()]));
   }
 
   #updateHistory(vm: string, change: Partial<VmHistory>): void {

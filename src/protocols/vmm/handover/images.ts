@@ -37,7 +37,7 @@ export function* reacquireImages(): QmpSequence<void> {
 }
 
 /** False before QEMU 10, which lacks the command. */
-function* trySetActive(active: boolean): QmpSequence<boolean> {
+export function* trySetActive(active: boolean): QmpSequence<boolean> {
   try {
     yield* runCommand('blockdev-set-active', { active });
     return true;

@@ -28,6 +28,8 @@ export type HolderInput = { readonly nowUs: number } & (
   | { readonly type: 'renewed'; readonly isCommitted: boolean }
   | { readonly type: 'parked'; readonly attempt: number; readonly isConfirmed: boolean }
   | { readonly type: 'unparkFailed'; readonly vm: string }
+  /** The parked VM's process never runs or writes again, and is about to be thawed and saved. */
+  | { readonly type: 'abandon'; readonly vm: string }
   /** The agent is about to stop. */
   | { readonly type: 'release' }
 );
@@ -67,6 +69,11 @@ export class LeaseHolder {
 
   get isIdle(): boolean {
     return this.#vms.all.length === 0 && this.#guard.isIdle;
+  }
+
+  /** The guard has confirmed the current list. */
+  get isGuardCurrent(): boolean {
+    return this.#hasInherited && this.#guard.watchdog !== null;
   }
 
   /** After `release`: nothing more can be done for the VMs. */
@@ -127,6 +134,11 @@ export class LeaseHolder {
         // It is tried again after the next renewal.
         const phases = this.#vms.get(input.vm)?.phases;
         if (phases?.is('running')) phases.enter('resuming');
+        return [];
+      }
+      case 'abandon': {
+        const vm = this.#vms.get(input.vm);
+        if (vm !== undefined) this.#vms.remove(vm);
         return [];
       }
       case 'release':
