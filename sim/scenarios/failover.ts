@@ -32,6 +32,8 @@ const PROBES = [
   'the guard froze a VM',
   'a frozen VM was thawed',
   'a frozen VM was claimed',
+  'a frozen VM left the lease',
+  'a new agent found a frozen VM',
   'a VM was killed at its second deadline',
   'a write landed after an outage of its storage',
   'held writes were let through',

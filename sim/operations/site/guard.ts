@@ -69,6 +69,8 @@ export class SimGuard implements Guard {
   }
 
   list(done: Completion<readonly GuardedVm[]>): void {
+    const isAnyFrozen = [...this.#overdue.values()].some(({ vm }) => vm.isFrozen);
+    this.#site.world.sometimes('a new agent found a frozen VM', isAnyFrozen);
     this.#host.after(200, 'guard', () => done(succeeded(this.#vms)));
   }
 
@@ -115,6 +117,8 @@ export class SimGuard implements Guard {
       else if (!vm.isFrozen) continue;
       else if (listed.isParked && vm.isFlushed) vm.release();
       else if (listed.deadlineUs > Math.max(deadlineUs, this.nowUs())) {
+        const hasLeft = listed.deadlineUs === NO_DEADLINE_US && process.isAlive;
+        this.#site.world.sometimes('a frozen VM left the lease', hasLeft);
         this.#site.journal.record('thawing', this.#host, { ...listed, process });
         vm.release();
       } else continue;

@@ -131,3 +131,17 @@ it('a VM that an earlier agent froze for switchover is parked', () => {
     yield* whileCutOff(op, [host], parkAfterRestart(op, host));
   });
 });
+
+it("a domain runs after unpark, although an earlier agent's SIGSTOP waited for the guard's thaw", () => {
+  play(['domains'], function* (op) {
+    const copy = runningCopy(op);
+    copy.setFrozenByGuard(true);
+    copy.freeze();
+    perform(op.site.world, send(op, copy.simHost, 'park'), () => {});
+    yield* op.sleep(1);
+    copy.setFrozenByGuard(false);
+    perform(op.site.world, send(op, copy.simHost, 'unpark'), () => {});
+    yield* op.sleep(2);
+    assert.ok(copy.isExecuting);
+  });
+});
