@@ -52,7 +52,7 @@ const LIST_RETRY_US = 300_000;
 const POLLS_PER_LEASE = 40;
 const POLL_INTERVAL_MAX_US = 500_000;
 const PARKED_TEXT = 'the VM is paused, because this host cannot renew its lease';
-const NOT_PARKED_TEXT = 'the VM could not be paused, and is killed unless the lease is renewed';
+const NOT_PARKED_TEXT = 'the VM could not be paused, and is frozen unless the lease is renewed';
 const UNPARKED_TEXT = 'the VM no longer waits for the lease';
 
 export interface SpawnedLease {
