@@ -20,6 +20,7 @@ const LEFT_OUT: readonly Feature[] = [
 const DRILLS = [
   ...['powerCut', 'hungAgent', 'powerCutOfAllHosts', 'networkOutage', 'upgrade'],
   ...['switchReboot', 'deadSwitchPort', 'stalledAgent'],
+  ...['suspendedOutage', 'powerCutBeforeSuspension', 'otherHostsLeave'],
 ];
 
 const PROBES = [

@@ -28,6 +28,9 @@ export class LogFixture {
     this.log.restore(original.encode());
     this.log.attestations.forget(() => true);
     for (const host of [NEWCOMER, BYSTANDER]) this.accepts({ type: 'join', host });
+    // Each rule begins with failover allowed. One of them suspends it again.
+    this.log.suspension.forgetAwayHosts();
+    this.log.suspension.applyOrder({ type: 'suspend', host: NEWCOMER, isSuspended: false });
   }
 
   get isPbft(): boolean {

@@ -75,6 +75,14 @@ export const OWNER_RULES: LogRules = {
       'the dead host is forgotten',
     );
   },
+  'a-suspension-refuses-takeovers': (fixture) => {
+    if (fixture.isPbft || !fixture.log.format.hasSuspensions) return;
+    const order = { type: 'suspend', host: BYSTANDER } as const;
+    fixture.accepts({ ...order, isSuspended: true });
+    fixture.refuses(fixture.attestedClaim());
+    fixture.accepts({ ...order, isSuspended: false });
+    fixture.accepts(fixture.attestedClaim());
+  },
   'a-stop-outranks-a-failover': (fixture) => {
     const stop = { type: 'ended', ...fixture.run, ending: 'stopped', bootId: null } as const;
     fixture.accepts(stop);

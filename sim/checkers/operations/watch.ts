@@ -29,6 +29,7 @@ import { watchStates } from './same-state.ts';
 import { SavedMemoryUse } from './saved-memory.ts';
 import { watchShutdowns } from './shutdowns.ts';
 import { watchStops } from './stops.ts';
+import { watchSuspensions } from './suspension.ts';
 import { watchThaws } from './thaws.ts';
 import { Unanswered } from './unanswered.ts';
 
@@ -65,6 +66,7 @@ export function watchSite(site: Site): SiteChecks {
     watchStates,
     watchStops,
     watchStrayWriters,
+    watchSuspensions,
     watchThaws,
   ])
     watch(site);

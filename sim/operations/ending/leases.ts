@@ -9,6 +9,7 @@ import { SECOND_US } from '../site/site.ts';
 import { stallUntilFrozen, whileSwitchIsDown } from '../tasks/freezes.ts';
 import { protectionOf, stopAgentInOrder, whileCutOff } from '../tasks/leases.ts';
 import { demand, holds } from './demand.ts';
+import { otherHostsLeave, powerCutBeforeSuspension, suspendedOutage } from './suspension.ts';
 
 /** Returns whether the VM must keep its process. */
 type Drill = (op: Operator, host: SimHost, expirySeconds: number, vm: string) => Script<boolean>;
@@ -21,6 +22,9 @@ const WRITER_REPORT_SECONDS = 3;
 const STALL_GRACE_MIN_MS = 4_000;
 
 const DRILLS: readonly Drill[] = [
+  suspendedOutage,
+  powerCutBeforeSuspension,
+  otherHostsLeave,
   function* powerCut(op, host) {
     op.site.machine(host).powerOff(OFF_US, true);
     yield* op.sleep(0);

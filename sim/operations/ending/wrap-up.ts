@@ -17,6 +17,7 @@ import { reconnect } from '../tasks/outages.ts';
 import { defineAgain } from '../tasks/records.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
+import { setSuspended } from '../tasks/suspension.ts';
 import { recoverNeedlessly, restoreVm } from './backups.ts';
 import { demand, holds } from './demand.ts';
 import { hangSharedStorage, rewireFenceDevice } from './devices.ts';
@@ -51,6 +52,7 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
   if (isQuorumLost) return 'a quorum of the voters lost their data directories';
   for (const host of site.world.hosts) yield* reconnect(op, host);
   if (site.features.has('maintenance')) yield* reopenHosts(op);
+  if (site.protection !== null) yield* demand(op, 'way-out', 30, () => setSuspended(op, false));
   yield* demand(op, 'custody', 90, function* () {
     endBrokenPostcopies(op);
     yield* op.sleep(0);

@@ -29,6 +29,7 @@ import { Resume } from '../../../src/protocols/vms/resume.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import type { Completion } from '../../../src/util/errors.ts';
+import { runSteps } from '../../../src/util/steps.ts';
 import type { SimHost } from '../../world/world.ts';
 
 export type Command =
@@ -60,6 +61,7 @@ export type Command =
   | { readonly type: 'recover'; readonly isDryRun: boolean }
   | { readonly type: 'backup' }
   | { readonly type: 'protect'; readonly vm: string; readonly isWanted: boolean }
+  | { readonly type: 'suspendFailover' | 'resumeFailover' }
   | { readonly type: 'set'; readonly key: SettingKey; readonly value: SettingValue | null }
   /** What an agent does when it is told to stop. */
   | { readonly type: 'releaseLease' }
@@ -149,6 +151,10 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
       return recovery.recover(OPERATOR, command.isDryRun, done);
     case 'protect':
       return vms.run(new SetProtection(command.vm, command.isWanted, knowledge), done);
+    case 'suspendFailover':
+      return runSteps(vms.clock, vms.suspender.suspend(), done);
+    case 'resumeFailover':
+      return runSteps(vms.clock, vms.suspender.resume(), done);
     case 'set':
       return node.settings.set(command.key, command.value, done);
     case 'releaseLease':

@@ -29,6 +29,7 @@ import { damageRecord } from './records.ts';
 import { release } from './releases.ts';
 import { repairAnyHost } from './repair.ts';
 import { startStrayWriter } from './strays.ts';
+import { stopAgentsTogether, suspendFailover } from './suspension.ts';
 import { restartWithVirsh, useVirsh } from './virsh.ts';
 import { crash, redefine, restart, startMissingVm, startTwice } from './vms.ts';
 
@@ -74,6 +75,8 @@ const TASKS: Readonly<Record<string, Task>> = {
   causeFreeze: { needs: 'protection', weight: 20, run: causeFreeze },
   powerFailure: { needs: 'protection', weight: 3, run: powerFailure },
   changeProtection: { needs: 'protection', weight: 5, run: changeProtection },
+  suspendFailover: { needs: 'protection', weight: 8, run: suspendFailover },
+  stopAgents: { needs: 'protection', weight: 3, run: stopAgentsTogether },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
   backUp: { needs: 'lostDirectories', weight: 1, altersCluster: true, run: takeBackups },
   loseDirectory: {

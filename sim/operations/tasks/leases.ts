@@ -129,7 +129,7 @@ function* returnDuringClaim(op: Operator, owner: SimHost): Script {
 }
 
 /** Gives up after a while, because another fault may prevent the command. */
-function* awaitCommand(
+export function* awaitCommand(
   op: Operator,
   stage: 'proposed' | 'decided',
   isAwaited: (host: SimHost, command: OwnershipCommand) => boolean,

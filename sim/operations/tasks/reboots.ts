@@ -46,7 +46,9 @@ export function* shutDownHost(
     while (site.isCalm === isCalm && machine.powerLosses === powerLosses) {
       const asked = yield* op.run(host, { type: 'prepareShutdown', isPowerOff });
       yield* op.sleep(0.25);
-      if (asked.ok && asked.value.isOver) return asked.value;
+      if (!asked.ok || !asked.value.isOver) continue;
+      if (site.protection !== null) yield* op.run(host, { type: 'releaseLease' });
+      return asked.value;
     }
     return null;
   } finally {

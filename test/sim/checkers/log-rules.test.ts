@@ -39,6 +39,9 @@ const BUGS: Record<string, Bug> = {
   'a-claim-ends-a-migration': ({ log }) => {
     log.histories.onOwnerChanged = () => {};
   },
+  'a-suspension-refuses-takeovers': ({ log }) => {
+    log.suspension.refusalOf = () => null;
+  },
   'a-stop-outranks-a-failover': ({ log }) => {
     log.wantedVmStates.recordClaim = ({ vm }) => log.wantedVmStates.forget(vm);
   },
