@@ -61,7 +61,7 @@ export function vmProblemError(vm: string, host: string, cause: VmProblemCause):
     case 'leaseExpired':
       return problem(
         `"${vm}" may not run on ${host}, because that host cannot renew its lease`,
-        `It is paused, or killed if that fails. It runs again once ${host} reaches a quorum, unless it has failed over by then`,
+        `It is paused or frozen, and runs again once ${host} reaches a quorum, unless it has failed over by then`,
       );
     case 'unprotected':
       return problem(
