@@ -53,7 +53,9 @@ export function* shutDownHost(
     return null;
   } finally {
     machine.powerOff(site.isCalm === isCalm ? offUs : 0, op.chance(50));
-    machine.delayMounts(op.drawUs(0, 4));
+    const mountDelayUs = op.drawUs(0, 4);
+    // Only the hosts of such a site have mounts that their agents can check.
+    if (site.features.has('reboots')) machine.delayMounts(mountDelayUs);
   }
 }
 
