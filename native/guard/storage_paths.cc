@@ -38,8 +38,11 @@ std::string StatisticsOf(size_t index, const Mount& mount) {
   }
   Require(at != std::string::npos, "its mount has gone");
   const std::string lines = text.substr(at, text.find("\ndevice ", at + 1) - at);
-  const std::string address = ",addr=" + OptionOf(mount, "addr", "");
-  Require(lines.find(address) != std::string::npos, "its mount has changed");
+  // A mount may have come or gone in between. The kernel escapes a path's white space.
+  const std::string plain = mount.point.substr(0, mount.point.find_first_of(" \t\n\\"));
+  Require(lines.find(" mounted on " + plain) != std::string::npos &&
+              lines.find("\txprt:") != std::string::npos,
+          "the mounts have changed");
   return lines;
 }
 

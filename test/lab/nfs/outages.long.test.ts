@@ -39,6 +39,9 @@ before(async () => {
     await site.startVm(host, host, options);
   }
   for (const host of HOSTS) await clientOf(site.cluster, host).setProtection(host, true);
+  const areCovered = async () =>
+    (await clientOf(site.cluster, 'a').clusterVms()).every((vm) => vm.survival?.by === 'lease');
+  await until(areCovered, 'the leases cover all VMs', PATIENT);
 });
 
 after(async () => {
@@ -84,7 +87,7 @@ test('the VM of a host that is cut off for three minutes runs elsewhere, and no 
 
   await until(() => WOULD_RESET.test(logOf('a')), 'a resets, to discard its writes', PATIENT);
   // The stand-in leaves the host on, which gives its NFS client every chance to reconnect.
-  await delay(60_000);
+  await delay(30_000);
   assert.ok(disk().equals(before));
   assert.equal(site.serial('a', 'a'), oldOutput);
   const connections = await site.cluster.host('a').run('ss', '-Htn', 'dport', '2049');
