@@ -66,6 +66,8 @@ export class TestGuard {
   /** Resolves once the guard has exited. */
   async stop(signal: NodeJS.Signals): Promise<void> {
     this.#process?.kill(signal);
+    // A flush that waits for dead storage cannot die, and would keep the pipe open.
+    if (signal === 'SIGKILL') this.#process?.stderr?.destroy();
     await this.#closed;
   }
 
