@@ -75,10 +75,13 @@ function unreachableVmsOf({ host, vms }: GroupMember, node: DwcpNode): readonly 
   });
 }
 
-function describeOutlook({ vm, by, risk, countdownMs }: VmSurvival, host: string): string {
-  if (risk !== null) return `It will not fail over as things stand, because ${risk}`;
+function describeOutlook(survival: VmSurvival, host: string): string {
+  const { vm, by, risk, riskCause, countdownMs } = survival;
+  const wayOut = `bring ${host} back, or power it off and run: ${shell`dwcp vm claim ${vm} --host-is-fenced`}`;
+  if (riskCause === 'stopping') return `It was asked to stop, and stays off. To run it, ${wayOut}`;
+  if (risk !== null)
+    return `It will not fail over as things stand, because ${risk}. Otherwise ${wayOut}`;
   if (countdownMs !== null)
     return `It fails over in ${Math.ceil(countdownMs / 1000)} s, unless ${host} returns`;
-  const outlook = by === null ? 'It will not fail over, so' : 'Unless it fails over,';
-  return `${outlook} bring ${host} back, or power it off and run: ${shell`dwcp vm claim ${vm} --host-is-fenced`}`;
+  return `${by === null ? 'It will not fail over, so' : 'Unless it fails over,'} ${wayOut}`;
 }

@@ -26,6 +26,8 @@ export class HostStartChecks implements StartChecks {
   readonly #dependencies: KnowledgeDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #vms: HostVms;
+  /** The VMs whose last search for overlays on this host found one, or failed. */
+  readonly #vmsWithSuspectDisks = new Set<string>();
 
   constructor(dependencies: KnowledgeDependencies, definitions: Shelf<Definition>, vms: HostVms) {
     this.#dependencies = dependencies;
@@ -44,7 +46,7 @@ export class HostStartChecks implements StartChecks {
   *admit(vm: string, spec: StoredSpec, isRepeated = false): Steps<boolean> {
     const problem = this.refusalOf(vm, spec) ?? loggedWriterRefusal(vm, spec, this.knowledge);
     if (problem !== null) throw problem;
-    yield* this.#checkDisks(vm, spec, !isRepeated);
+    yield* this.#checkDisks(vm, spec, isRepeated);
     if (spec.kind === 'libvirt') {
       const warnings = yield* call<readonly unknown[]>((done) =>
         this.#vms.domains.admit(vm, spec, done),
@@ -100,7 +102,7 @@ export class HostStartChecks implements StartChecks {
     }
   }
 
-  *#checkDisks(vm: string, spec: StoredSpec, mayAskHome = true): Steps<void> {
+  *#checkDisks(vm: string, spec: StoredSpec, isRepeated = false): Steps<void> {
     const { ports, volumes } = this.#dependencies;
     const { checkMounts, checkTpm } = ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
@@ -110,8 +112,12 @@ export class HostStartChecks implements StartChecks {
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (spec.kind === 'libvirt') yield* this.#vms.domains.refuseMissingState(vm, spec);
     if (volumes)
-      yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done, mayAskHome));
+      yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done, !isRepeated));
+    // The search opens every file beside the disks, which is too much for every rehearsal.
+    if (isRepeated && !this.#vmsWithSuspectDisks.has(vm)) return;
+    this.#vmsWithSuspectDisks.add(vm);
     yield* this.#refuseNewerOverlays(vm, spec);
+    this.#vmsWithSuspectDisks.delete(vm);
   }
 
   #forgetAbortedCopies(vm: string): void {

@@ -18,7 +18,7 @@ type Message =
   | { readonly type: 'poll' }
   | { readonly type: 'looked'; readonly vm: string; readonly hang: Outcome<string | null> };
 
-const POLL_INTERVAL_US = 5_000_000;
+const ROUND_US = 5_000_000;
 
 export function storageWatchActor(
   dependencies: StorageWatchDependencies,
@@ -35,10 +35,11 @@ class StorageWatch {
   readonly #dependencies: StorageWatchDependencies;
   readonly #vmsBeingLookedAt = new Set<string>();
   readonly #hungVms = new Set<string>();
+  #vmsLeftInRound: string[] = [];
 
   constructor(dependencies: StorageWatchDependencies, context: ActorContext<Message>) {
     this.#dependencies = dependencies;
-    schedulePoll(context, POLL_INTERVAL_US);
+    schedulePoll(context, ROUND_US);
   }
 
   receive(message: Message, context: ActorContext<Message>): void {
@@ -49,15 +50,17 @@ class StorageWatch {
     context.effect(() => view.problems.setAll('storageHangs', this.#hungVms));
   }
 
+  /** One VM in each turn, because a look reads a file for each of its threads and descriptors. */
   #look(context: ActorContext<Message>): void {
     const { view, findHungStorage } = this.#dependencies;
-    schedulePoll(context, POLL_INTERVAL_US);
-    for (const { name: vm, kind, pid } of view.guests.values()) {
-      if (kind === 'memory' || !pid || this.#vmsBeingLookedAt.has(vm)) continue;
-      this.#vmsBeingLookedAt.add(vm);
-      const done = context.completion<string | null>((hang) => ({ type: 'looked', vm, hang }));
-      context.effect(() => findHungStorage(pid, done));
-    }
+    schedulePoll(context, Math.ceil(ROUND_US / Math.max(1, view.guests.size)));
+    if (this.#vmsLeftInRound.length === 0) this.#vmsLeftInRound = [...view.guests.keys()];
+    const vm = this.#vmsLeftInRound.shift() ?? '';
+    const { kind, pid } = view.guests.get(vm) ?? {};
+    if (kind === 'memory' || !pid || this.#vmsBeingLookedAt.has(vm)) return;
+    this.#vmsBeingLookedAt.add(vm);
+    const done = context.completion<string | null>((hang) => ({ type: 'looked', vm, hang }));
+    context.effect(() => findHungStorage(pid, done));
   }
 
   #record(vm: string, hang: Outcome<string | null>, context: ActorContext<Message>): void {

@@ -10,6 +10,7 @@ import {
 } from '../../../src/protocols/vms/rehearsal/answers.ts';
 import { deathsToRehearse } from '../../../src/protocols/vms/rehearsal/duties.ts';
 import { keepRoomForUrgentVms } from '../../../src/protocols/vms/rehearsal/keep-room.ts';
+import { KeptRoomLimit } from '../../../src/protocols/vms/rehearsal/kept-room-limit.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { call, runStepsWithoutClock } from '../../../src/util/steps.ts';
 import { Scene, surveyed } from './scene.ts';
@@ -70,7 +71,7 @@ test('a round repeats only the oldest questions, and all to a host whose answer 
 });
 
 test('room is kept for a more urgent VM only where it could start, and elsewhere if possible', () => {
-  const keptFor = (vm: string, admitting: readonly string[]): unknown => {
+  const keptFor = (vm: string, admitting: readonly string[], mayKeep = true): unknown => {
     const scene = Object.assign(new Scene(), { canFailOver: true });
     scene.setPriority('w', 'urgent');
     const survey = surveyed({ a: [], c: [] });
@@ -78,7 +79,8 @@ test('room is kept for a more urgent VM only where it could start, and elsewhere
     const ask = (_: string, host: string) =>
       call<AdmitAnswer>((done) => done(succeeded(admitting.includes(host) ? ADMITS : REFUSES)));
     let kept: unknown;
-    runStepsWithoutClock(keepRoomForUrgentVms(vm, 'a', survey.cluster, scene.known, ask), (end) => {
+    const keeping = keepRoomForUrgentVms(vm, 'a', survey.cluster, scene.known, ask, () => mayKeep);
+    runStepsWithoutClock(keeping, (end) => {
       kept = end.ok ? (end.value.keptRoom ?? []) : end.error;
     });
     return kept;
@@ -87,4 +89,11 @@ test('room is kept for a more urgent VM only where it could start, and elsewhere
   assert.deepEqual(keptFor('v', ['a']), [{ vm: 'w', host: 'a' }]);
   assert.deepEqual(keptFor('v', []), []);
   assert.deepEqual(keptFor('w', ['a', 'c']), []);
+  assert.deepEqual(keptFor('v', ['a'], false), []);
+});
+
+test('room is kept for five minutes, and again for a later wait', () => {
+  const limit = new KeptRoomLimit(() => 120_000);
+  const allowsAt = (minute: number): boolean => limit.allows('w', minute * 60e6);
+  assert.deepEqual([0, 4, 5, 9, 15].map(allowsAt), [true, true, false, false, true]);
 });

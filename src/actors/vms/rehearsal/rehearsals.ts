@@ -7,6 +7,7 @@ import type { AdmitAnswer, HostKnowledge } from '../../../protocols/vms/procedur
 import { AdmissionAnswers } from '../../../protocols/vms/rehearsal/answers.ts';
 import { deathsToRehearse } from '../../../protocols/vms/rehearsal/duties.ts';
 import { keepRoomForUrgentVms } from '../../../protocols/vms/rehearsal/keep-room.ts';
+import { KeptRoomLimit } from '../../../protocols/vms/rehearsal/kept-room-limit.ts';
 import {
   type AskToAdmit,
   rehearseFailover,
@@ -38,17 +39,22 @@ const PAUSE_PER_OTHER_HOST_US = 1_000_000;
 export const PAUSE_PER_COMPUTING_TIME = 50;
 /** Each start of a round of failovers would otherwise ask again about the same urgent VMs. */
 const ANSWERS_FOR_STARTS_AGE_US = 5_000_000;
+const ADMITTED_FOR_MIGRATION: AdmitAnswer = { type: 'admitted', hasNoWarnings: true };
 
 export class Rehearsals {
   readonly verdicts: RehearsalVerdicts;
   readonly #dependencies: RehearsalDependencies;
   readonly #answers = new AdmissionAnswers();
+  readonly #keptRoomLimit: KeptRoomLimit;
   #answersForStarts = { answers: new AdmissionAnswers(), untilUs: 0 };
   #earnedPauseUs = 0;
 
   constructor(dependencies: RehearsalDependencies) {
     this.#dependencies = dependencies;
     this.verdicts = new RehearsalVerdicts(dependencies, dependencies.knowledge);
+    this.#keptRoomLimit = new KeptRoomLimit(
+      () => dependencies.knowledge.settings()['fencing.afterMs'],
+    );
   }
 
   /** Brings the verdicts up to date. Returns the pause that this round has earned. */
@@ -90,7 +96,9 @@ export class Rehearsals {
         untilUs: clock.nowUs() + ANSWERS_FOR_STARTS_AGE_US,
       };
     const ask = this.#askWith(this.#answersForStarts.answers);
-    return yield* keepRoomForUrgentVms(vm, neededHost, cluster, knowledge, ask);
+    return yield* keepRoomForUrgentVms(vm, neededHost, cluster, knowledge, ask, (urgentVm) =>
+      this.#keptRoomLimit.allows(urgentVm, clock.nowUs()),
+    );
   }
 
   /**
@@ -133,9 +141,13 @@ export class Rehearsals {
 
   #askWith(answers: AdmissionAnswers): AskToAdmit {
     const { clock, knowledge, admit } = this.#dependencies;
+    // Each further question to a silent host would wait as long.
+    const silenceByHost = new Map<string, AdmitAnswer>();
     return function* (vm, host) {
+      // The migration's own process has the VM's ports there, and a failover would end it first.
+      if (knowledge.log().get(vm)?.migration?.to === host) return ADMITTED_FOR_MIGRATION;
       const question = { vm, host, version: knowledge.bootInputsVersion(vm) };
-      const kept = answers.find(question);
+      const kept = silenceByHost.get(host) ?? answers.find(question);
       if (kept !== null) {
         // Heartbeats must pass between the placements of many VMs.
         yield* sleep(clock, 0);
@@ -144,6 +156,8 @@ export class Rehearsals {
       const isRepeated = answers.wasAsked(question);
       const answer = yield* call<AdmitAnswer>((done) => admit({ vm, host, isRepeated }, done));
       answers.add(question, answer);
+      if (answer.type === 'refused' && answer.error.code === 'ERR_DWCP_PEER_UNREACHABLE')
+        silenceByHost.set(host, answer);
       return answer;
     };
   }

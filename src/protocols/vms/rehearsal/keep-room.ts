@@ -27,6 +27,7 @@ export function* keepRoomForUrgentVms(
   surveyed: Cluster,
   knowledge: HostKnowledge,
   ask: AskToAdmit,
+  mayKeepRoomFor: (urgentVm: string) => boolean,
 ): Steps<Cluster> {
   const waiting = moreUrgentWaitingVms(vm, knowledge).filter((each) => !hostOfVm(surveyed, each));
   let cluster = surveyed;
@@ -37,6 +38,7 @@ export function* keepRoomForUrgentVms(
       const search = new HostSearch(needs.value.facts, cluster, preference, knowledge);
       const host = yield* findHost(search, ask);
       if (!host.ok) continue;
+      if (!mayKeepRoomFor(urgentVm)) break;
       const keptRoom = [...(cluster.keptRoom ?? []), { vm: urgentVm, host: host.value }];
       cluster = { ...search.clusterWithVmOn(host.value), keptRoom };
       break;
