@@ -13,6 +13,12 @@
 namespace dwcp {
 namespace {
 
+constexpr uint32_t kRecentAnswerMs = 2'000;
+// Few, because the kernel ends a connection after some unanswered ones.
+constexpr int kProbes = 2;
+constexpr uint64_t kProbeWaitUs = 1'000'000;
+constexpr useconds_t kPollUs = 10'000;
+
 uint16_t LocalPort(int socket) {
   SocketAddress address;
   socklen_t size = sizeof address;
@@ -25,6 +31,32 @@ std::optional<Endpoint> PeerOf(int socket) {
   socklen_t size = sizeof address;
   if (getpeername(socket, &address.any, &size) != 0) return std::nullopt;
   return Endpoint{address.text(), address.port(), LocalPort(socket)};
+}
+
+bool HasServerAnswered(const ProcessId& id, const Output& connection) {
+  bool has_answered = true;
+  WithDescriptor(id, connection.fd, [&](int socket) {
+    const auto info = SocketOption<tcp_info>(socket, TCP_INFO, IPPROTO_TCP);
+    has_answered = info.tcpi_state != TCP_ESTABLISHED || info.tcpi_last_ack_recv < kRecentAnswerMs;
+  });
+  return has_answered;
+}
+
+struct Keepalive {
+  int is_on = 0;
+  int idle_sec = 0;
+};
+
+// Returns the previous setting. A connection that has been idle for that long is probed at once.
+Keepalive SetKeepalive(const ProcessId& id, const Output& connection, Keepalive wanted) {
+  Keepalive previous;
+  WithDescriptor(id, connection.fd, [&](int socket) {
+    previous = {SocketOption<int>(socket, SO_KEEPALIVE),
+                SocketOption<int>(socket, TCP_KEEPIDLE, IPPROTO_TCP)};
+    setsockopt(socket, SOL_SOCKET, SO_KEEPALIVE, &wanted.is_on, sizeof wanted.is_on);
+    setsockopt(socket, IPPROTO_TCP, TCP_KEEPIDLE, &wanted.idle_sec, sizeof wanted.idle_sec);
+  });
+  return previous;
 }
 
 }  // namespace
@@ -57,6 +89,16 @@ bool IsDelivered(const ProcessId& id, const Output& connection) {
     is_delivered = bytes == 0 || state == TCP_CLOSE;
   });
   return is_delivered;
+}
+
+void AwaitServer(const ProcessId& id, const Output& connection) {
+  for (int probe = 0; probe < kProbes && !HasServerAnswered(id, connection); ++probe) {
+    const Keepalive previous = SetKeepalive(id, connection, {1, 1});
+    const uint64_t end_us = NowUs() + kProbeWaitUs;
+    while (NowUs() < end_us && !HasServerAnswered(id, connection)) usleep(kPollUs);
+    SetKeepalive(id, connection, previous);
+  }
+  while (!HasServerAnswered(id, connection)) usleep(kPollUs);
 }
 
 void SetDiscardOnClose(const Writer& writer, bool discards) {

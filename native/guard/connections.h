@@ -13,6 +13,10 @@ std::vector<Output> FindConnections(const ProcessId& id);
 // Whether the server has acknowledged all that the process has sent.
 bool IsDelivered(const ProcessId& id, const Output& connection);
 
+// Blocks until the server shows that it can be reached, which may be never. It may have got a
+// request just before an outage, and then nothing is left to acknowledge.
+void AwaitServer(const ProcessId& id, const Output& connection);
+
 // While this is set, the connections discard their data when they close, whoever kills the process.
 void SetDiscardOnClose(const Writer& writer, bool discards);
 

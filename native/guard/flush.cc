@@ -152,6 +152,8 @@ void Flush(const Writer& writer, const Output& output, FlushProgress& progress) 
       return progress.is_stopped && !MayStillWrite(writer.id, output) &&
              IsDelivered(writer.id, output);
     });
+    // As for a file: a VM whose server is away is held, and so not killed for its locks.
+    AwaitServer(writer.id, output);
   } else {
     FlushFile(writer, output, progress);
   }

@@ -28,7 +28,11 @@ Guard::Guard(std::string list_path, std::unique_ptr<Watchdog> watchdog)
 void Guard::Enforce() {
   Flusher::Reap();
   Apply(StepAll());
-  if (IsOverdue()) return watchdog_->Starve();
+  if (IsOverdue()) {
+    starving_since_us_ = std::min(starving_since_us_, NowUs());
+    return watchdog_->Starve();
+  }
+  starving_since_us_ = UINT64_MAX;
   if (device_.empty()) return;
   if (NowUs() >= next_feed_us_) {
     if (watchdog_->device().empty()) LogFailure([&] { Arm(); });
@@ -41,7 +45,7 @@ void Guard::Enforce() {
 
 // Returns whether the saved list is now out of date.
 bool Guard::StepAll() {
-  const Timing timing{watchdog_->timeout_ms() * 1000, GraceMs() * 1000};
+  const Timing timing{watchdog_->timeout_ms() * 1000, GraceMs() * 1000, starving_since_us_};
   bool has_changed = false;
   for (GuardedVm& entry : entries_) LogFailure([&] { has_changed |= entry.Step(timing); });
   return has_changed;

@@ -48,6 +48,7 @@ class Guard {
   Blocks blocks_;
   std::list<GuardedVm> entries_;
   uint64_t next_feed_us_ = 0;
+  uint64_t starving_since_us_ = UINT64_MAX;
 };
 
 }  // namespace dwcp

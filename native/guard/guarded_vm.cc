@@ -12,8 +12,8 @@
 namespace dwcp {
 namespace {
 
-// Of the watchdog's timeout, counted from the freeze. A block also stalls the host's other users of
-// that storage, and a kill loses the VM, so both come late.
+// Of the watchdog's timeout, counted from its last feeding. A block also stalls the host's other
+// users of that storage, and a kill loses the VM, so both come late.
 constexpr uint64_t kHoldAtPercent = 60;
 constexpr uint64_t kKillAtPercent = 80;
 // Of the grace period, counted from the deadline.
@@ -33,12 +33,17 @@ bool GuardedVm::Step(const Timing& timing) {
   if (vm_.writers.empty()) return false;
   // A stage may be over at once, and then the next one begins in the same step.
   bool has_changed = vm_.stage == Stage::kLeased && StepLeased();
-  const bool may_hold = HasPassed(vm_.stopped_at_us, timing.timeout_us, kHoldAtPercent);
+  const bool may_hold = HasPassed(StarvingSinceUs(timing), timing.timeout_us, kHoldAtPercent);
   if (writes_) has_changed |= writes_->Step(may_hold && vm_.stage == Stage::kFrozen);
   if (vm_.stage == Stage::kFrozen) has_changed |= StepFrozen(timing);
   if (vm_.stage == Stage::kCondemned) has_changed |= StepCondemned();
   if (vm_.stage == Stage::kKilled) has_changed |= StepKilled();
   return has_changed;
+}
+
+// VMs with different deadlines share one timeout.
+uint64_t GuardedVm::StarvingSinceUs(const Timing& timing) const {
+  return std::min(vm_.stopped_at_us, timing.starving_since_us);
 }
 
 bool GuardedVm::StepLeased() {
@@ -78,7 +83,7 @@ bool GuardedVm::StepFrozen(const Timing& timing) {
   } else if (writes_->need_exit()) {
     Condemn("only its exit can prove that its direct writes have ended");
   } else if (writes_->are_stuck() &&
-             HasPassed(vm_.stopped_at_us, timing.timeout_us, kKillAtPercent)) {
+             HasPassed(StarvingSinceUs(timing), timing.timeout_us, kKillAtPercent)) {
     Condemn("its writes can be neither flushed nor held back");
   } else if (writes_->are_proven() && writes_->keep_others_out() &&
              HasPassed(vm_.deadline_us, timing.grace_us, kSecondDeadlinePercent)) {

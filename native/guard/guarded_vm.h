@@ -10,6 +10,8 @@ namespace dwcp {
 struct Timing {
   uint64_t timeout_us;
   uint64_t grace_us;
+  // When it began to starve, perhaps for another VM. UINT64_MAX while it is fed.
+  uint64_t starving_since_us;
 };
 
 class GuardedVm {
@@ -44,6 +46,7 @@ class GuardedVm {
   void Condemn(const std::string& reason);
   void Resume();
   bool is_due() const;
+  uint64_t StarvingSinceUs(const Timing& timing) const;
 
   Vm vm_;
   const Blocks& blocks_;

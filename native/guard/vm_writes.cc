@@ -5,6 +5,17 @@
 #include "guard/system.h"
 
 namespace dwcp {
+namespace {
+
+// A lock on a local file, such as a pid file, keeps no other host out.
+bool IsLockedOnServerThatAnswers(const Output& output) {
+  const std::string& type = output.file.type;
+  const std::set<std::string> shared{"nfs", "nfs4", "ceph", "cifs", "smb3", "gfs2", "ocfs2"};
+  const bool is_shared = shared.count(type) > 0 || StartsWith(type, "fuse.");
+  return is_shared && output.file.is_locked && output.writes == Writes::kFlushed;
+}
+
+}  // namespace
 
 VmWrites::VmWrites(Vm& vm, const Blocks& blocks) : vm_(vm) {
   for (Writer& writer : vm.writers) {
@@ -68,7 +79,9 @@ bool VmWrites::need_exit() const {
 
 // A server may have given a connection a lock, as Ceph does, or may allow only one client.
 bool VmWrites::keep_others_out() const {
-  if (are_held_in_kernel()) return false;
+  if (are_held_in_kernel()) {
+    return Any([](const WriteProof& each) { return IsLockedOnServerThatAnswers(each.output()); });
+  }
   return Any([&](const WriteProof& each) {
     return each.output().peer ? are_flushed() : each.output().file.is_locked;
   });

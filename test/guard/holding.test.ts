@@ -11,8 +11,8 @@ import { until } from '../util/until.ts';
 import { exitOf, HOUR_MS, ROOT, setUp, WOULD_RESET } from './fixture.ts';
 import { run } from './vms.ts';
 
-/** A VM on a host of its own, which has filled its connection to a server that does not read. */
-async function startStalled(t: TestContext, address: string = SWITCH.address) {
+/** A VM on a host of its own, whose `command` writes to a server that does not read. */
+async function startConnected(t: TestContext, command: string, address: string = SWITCH.address) {
   const hosts = await startHosts({ nodes: ['a'] });
   const host = hosts.host('a');
   const prefix = address === SWITCH.address ? host.prefix : [];
@@ -20,7 +20,7 @@ async function startStalled(t: TestContext, address: string = SWITCH.address) {
   const server = createServer({ pauseOnConnect: true }).listen(0, address);
   await once(server, 'listening');
   const target = `/dev/tcp/${address}/${(server.address() as AddressInfo).port}`;
-  const vm = run(t, [...prefix, 'bash', '-c', `exec cat /dev/zero >${target}`]);
+  const vm = run(t, [...prefix, 'bash', '-c', `exec ${command} >${target}`]);
   const [socket] = (await once(server, 'connection')) as [Socket];
   socket.on('error', () => {});
   t.after(async () => {
@@ -35,9 +35,15 @@ async function startStalled(t: TestContext, address: string = SWITCH.address) {
   const unsentBytes = () =>
     Number.parseInt(vmsEnd.exec(readFileSync(table, 'utf8'))?.[1] ?? '', 16);
   const policies = () => host.run('ip', 'xfrm', 'policy');
-  await until(() => unsentBytes() > 0);
-  await fixture.watch(fixture.due(vm, 100));
   return { ...fixture, host, vm, socket, target, unsentBytes, policies };
+}
+
+/** The VM has filled its connection, and its deadline is near. */
+async function startStalled(t: TestContext, address?: string) {
+  const connected = await startConnected(t, 'cat /dev/zero', address);
+  await until(() => connected.unsentBytes() > 0);
+  await connected.watch(connected.due(connected.vm, 100));
+  return connected;
 }
 
 test(
@@ -90,4 +96,28 @@ test('a VM whose connection the kernel cannot block is killed, and its data is d
   await guard.logs(/disarmed/);
   assert.equal(unsentBytes(), Number.NaN);
   assert.doesNotMatch(guard.log, /holding back/);
+});
+
+test(
+  'a VM with nothing to send is held while its server is silent, and flushed if it answers',
+  ROOT,
+  async (t) => {
+    const { guard, host, vm, watch, due } = await startConnected(t, 'sleep infinity');
+    // By then the last acknowledgement is too old to count.
+    await watch(due(vm, 2_500));
+    await guard.logs(/is frozen, and its writes are flushed/);
+    await watch(due(vm, 2_500));
+    host.ip('link set eth0 down');
+    await guard.logs(/blocking|cannot hold/);
+    assert.match(guard.log, /holding back the writes/);
+    assert.ok(isAlive(vm));
+  },
+);
+
+test('VMs with different deadlines are held back before the watchdog fires', ROOT, async (t) => {
+  const { guard, host, vm, target, watch, due } = await startConnected(t, 'cat /dev/zero');
+  const later = run(t, [...host.prefix, 'bash', '-c', `exec cat /dev/zero >${target}`]);
+  await watch(due(vm, 500), due(later, 1_500));
+  await guard.logs(/holding back.*holding back/s);
+  assert.doesNotMatch(guard.log, WOULD_RESET);
 });
