@@ -219,8 +219,9 @@ export class OperatorCommands {
     context: NodeContext,
   ): void {
     const { guests, sessions, options } = this.#dependencies;
-    const guest = guests.get(guestName)?.guest;
-    if (guest === undefined) return this.#refuseUnmanaged(guestName, done, context);
+    // Its migration would otherwise thaw an arrived VM that the guard takes for parked.
+    const guest = guests.get(guestName)?.guest ?? sessions.recoveredArrivalOf(guestName);
+    if (!guest) return this.#refuseUnmanaged(guestName, done, context);
     if (type === 'unpark') return context.effect(() => guest.parking.unpark(done));
     const isSwitchoverRecorded = options.view.guests.get(guestName)?.state === 'outcomeUnknown';
     context.effect(() => guest.parking.park(done, isSwitchoverRecorded));

@@ -79,6 +79,8 @@ export interface MigrationSession {
   readonly holdStage?: () => HeldMigrationStage | null;
   /** Absent for an outgoing migration. */
   readonly isBeingVerified?: () => boolean;
+  /** The VM that an incoming migration took over after an agent restart. It may be parked. */
+  readonly recoveredGuest?: DestinationSessionOptions['recoveredGuest'];
   readonly heldTransferCount?: number;
   readonly transfers: TransferCounts;
 }
@@ -163,6 +165,13 @@ export class SessionTable {
     return [...this.#sessions.values()].find(
       (each) => migrationIdOfAttempt(each.migrationId) === migrationId,
     );
+  }
+
+  /** An arrived VM that this agent found without a record of its own, and does not manage yet. */
+  recoveredArrivalOf(guestName: string): MigrationSession['recoveredGuest'] {
+    return [...this.#sessions.values()].find(
+      (session) => session.guestName === guestName && session.recoveredGuest,
+    )?.recoveredGuest;
   }
 
   /** Whether a destination session exists for this guest. */
@@ -298,6 +307,7 @@ export class SessionTable {
       ref,
       isResumedPrecopy: false,
       isBeingVerified: () => session?.isBeingVerified ?? false,
+      recoveredGuest: begin.type === 'arrived' ? spec.recoveredGuest : null,
       transfers: countTransfers(initialParameters(begin), 'destination'),
       done: null,
     });
