@@ -2,8 +2,6 @@
 
 #include <cstring>
 
-#include "codec/xor_delta.h"
-
 namespace dwcp {
 namespace {
 
@@ -59,15 +57,13 @@ size_t WriteDelta(uint8_t* out, const uint8_t* page, PageDigest digest, ChangedC
   return kDeltaHeaderBytes + cells.bytes();
 }
 
-std::optional<DeltaRecord> DeltaRecord::Read(EntryKind kind, const uint8_t* record, size_t bytes) {
-  const size_t length =
-      kind == EntryKind::kXorDelta ? XorDeltaLength(record, bytes) : DeltaLength(record, bytes);
+std::optional<DeltaRecord> DeltaRecord::Read(const uint8_t* record, size_t bytes) {
+  const size_t length = DeltaLength(record, bytes);
   if (length == 0) return std::nullopt;
-  return DeltaRecord(kind, record, length);
+  return DeltaRecord(record, length);
 }
 
 PageDigest DeltaRecord::ApplyTo(uint8_t* page) const {
-  if (kind_ == EntryKind::kXorDelta) return ApplyXorDelta(page, record_, bytes_);
   ForEachCell(CellsOf(record_), [&](size_t in_page, size_t in_record) {
     std::memcpy(page + in_page, record_ + in_record, kCellBytes);
   });

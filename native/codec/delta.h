@@ -23,11 +23,11 @@ struct ChangedCells {
 // not overlap `page`.
 size_t WriteDelta(uint8_t* out, const uint8_t* page, PageDigest digest, ChangedCells cells);
 
-// A checked record of kind kDelta or kXorDelta. It points into the payload.
+// A checked record of kind kDelta. It points into the payload.
 class DeltaRecord {
  public:
   // Returns nothing unless the `bytes` at `record` begin with a well-formed record.
-  static std::optional<DeltaRecord> Read(EntryKind kind, const uint8_t* record, size_t bytes);
+  static std::optional<DeltaRecord> Read(const uint8_t* record, size_t bytes);
 
   size_t bytes() const { return bytes_; }
   // Turns the page's previous version into the new one. Returns the digest that it must then have,
@@ -35,10 +35,8 @@ class DeltaRecord {
   PageDigest ApplyTo(uint8_t* page) const;
 
  private:
-  DeltaRecord(EntryKind kind, const uint8_t* record, size_t bytes)
-      : kind_(kind), record_(record), bytes_(bytes) {}
+  DeltaRecord(const uint8_t* record, size_t bytes) : record_(record), bytes_(bytes) {}
 
-  EntryKind kind_;
   const uint8_t* record_;
   size_t bytes_;
 };

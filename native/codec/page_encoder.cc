@@ -79,7 +79,7 @@ bool PageEncoder::AddFromHistory(uint64_t page, PageCrc crc) {
     result_.raw_bytes += kCopyBytes;
     return true;
   }
-  if (!changed || changed->bytes() > kDeltaBytesMax || !context_.peer_reads_deltas) return false;
+  if (!changed || changed->bytes() > kDeltaBytesMax) return false;
   uint8_t delta[kDeltaHeaderBytes + kDeltaBytesMax];
   const size_t bytes = WriteDelta(delta, record, digest, *changed);
   std::memcpy(record, delta, bytes);

@@ -22,7 +22,6 @@ struct EncodeContext {
   uint64_t seq = 0;
   uint64_t acked_seq = 0;  // every chunk up to here was acknowledged
   bool whole = false;      // the peer refused these pages, so send them in full
-  bool peer_reads_deltas = true;
 };
 
 struct EncodedPages {

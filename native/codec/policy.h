@@ -29,8 +29,8 @@ struct CodecCost {
 struct CodecPolicy {
   enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
   Kind kind = Kind::kRaw;
-  CodecChoice fixed;  // kFixed only
-  bool peer_reads_deltas = true, peer_reads_chains = true;
+  CodecChoice fixed;              // kFixed only
+  bool peer_reads_chains = true;  // a relay does not
   // kAdaptive only: the rate from which the chooser starts. 0 keeps its present estimate.
   uint64_t wire_bytes_per_sec = 0;
 };

@@ -36,9 +36,9 @@ bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload,
     }
     if (map[i].kind() == EntryKind::kKnown && !skip(count * kKnownBytes)) return false;
     if (map[i].kind() == EntryKind::kCopy && !skip(count * kCopyBytes)) return false;
-    if (!IsDelta(map[i].kind())) continue;
+    if (map[i].kind() != EntryKind::kDelta) continue;
     for (uint64_t page = 0; page < count; page++) {
-      const std::optional<DeltaRecord> delta = DeltaRecord::Read(map[i].kind(), payload, left);
+      const std::optional<DeltaRecord> delta = DeltaRecord::Read(payload, left);
       if (!delta) return false;
       skip(delta->bytes());
     }

@@ -132,8 +132,6 @@ RecordBytes BytesOf(EntryKind kind) {
       return {kKnownBytes, kKnownBytes};
     case EntryKind::kDelta:
       return {kDeltaHeaderBytes, kDeltaHeaderBytes + kDeltaBytesMax};
-    case EntryKind::kXorDelta:
-      return {kXorDeltaHeaderBytes, kXorDeltaHeaderBytes + kXorDeltaBytesMax};
     case EntryKind::kCopy:
       return {kCopyBytes, kCopyBytes};
     case EntryKind::kZero:

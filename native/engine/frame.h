@@ -82,23 +82,17 @@ enum class Codec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2, kChain = 3 };
 constexpr uint32_t kKnownBytes = 32;
 constexpr uint32_t kDeltaHeaderBytes = 8 + 2 + 2;
 constexpr uint32_t kDeltaBytesMax = 3072;
-constexpr uint32_t kXorDeltaHeaderBytes = 8 + 8 + 2;
-constexpr uint32_t kXorDeltaBytesMax = 2048;
 constexpr uint32_t kCopyBytes = 4 + 8;
 
 // The kind of record that the payload has, before compression, for each page of a run.
+// Old releases used 2, so it stays unused.
 enum class EntryKind : uint8_t {
-  kWhole = 0,     // 4096 bytes
-  kKnown = 1,     // 32 bytes: the strong hash of a content that the receiver has
-  kXorDelta = 2,  // sent only by 0.3.0; see codec/xor_delta.h
-  kCopy = 3,      // u32 number of a page of the transfer, its digest; its own number if unchanged
-  kDelta = 4,     // the changed cells; see codec/delta.h
-  kZero = 8,      // nothing
+  kWhole = 0,  // 4096 bytes
+  kKnown = 1,  // 32 bytes: the strong hash of a content that the receiver has
+  kCopy = 3,   // u32 number of a page of the transfer, its digest; its own number if unchanged
+  kDelta = 4,  // the changed cells; see codec/delta.h
+  kZero = 8,   // nothing
 };
-
-constexpr bool IsDelta(EntryKind kind) {
-  return kind == EntryKind::kDelta || kind == EntryKind::kXorDelta;
-}
 
 // A registered memory range (address, length, rkey) that the peer may write to with RDMA. In
 // kZeroCopyGrant only the length is given, which is that of the whole region.

@@ -33,9 +33,8 @@ void Walk(const std::vector<dwcp::MapEntry>& map, const uint8_t* records, uint32
           std::memcpy(page, at, dwcp::kKnownBytes);
           at += dwcp::kKnownBytes;
           break;
-        case dwcp::EntryKind::kDelta:
-        case dwcp::EntryKind::kXorDelta: {
-          const auto delta = dwcp::DeltaRecord::Read(entry.kind(), at, records + raw_bytes - at);
+        case dwcp::EntryKind::kDelta: {
+          const auto delta = dwcp::DeltaRecord::Read(at, records + raw_bytes - at);
           Require(delta.has_value());
           delta->ApplyTo(page);
           at += delta->bytes();

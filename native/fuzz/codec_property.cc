@@ -173,7 +173,7 @@ class Round {
             missing->push_back(page);
           }
         } else {
-          const auto delta = dwcp::DeltaRecord::Read(entry.kind(), at, kPageBytes);
+          const auto delta = dwcp::DeltaRecord::Read(at, kPageBytes);
           at += delta->bytes();
           const dwcp::PageDigest digest = delta->ApplyTo(To(page));
           if (digester_.Digest(To(page)) == digest) continue;

@@ -14,15 +14,15 @@ void Require(bool holds) {
   if (!holds) abort();
 }
 
-void ReadHostileRecord(dwcp::EntryKind kind, const uint8_t* data, size_t bytes) {
-  const auto found = dwcp::DeltaRecord::Read(kind, data, bytes);
+void ReadHostileRecord(const uint8_t* data, size_t bytes) {
+  const auto found = dwcp::DeltaRecord::Read(data, bytes);
   if (!found) return;
   Require(found->bytes() <= bytes);
   // The sanitizer sees a read past the record's end only if its allocation ends there.
   const Bytes record(data, data + found->bytes());
-  Require(!dwcp::DeltaRecord::Read(kind, record.data(), record.size() - 1));
+  Require(!dwcp::DeltaRecord::Read(record.data(), record.size() - 1));
   Bytes page(dwcp::kPageBytes);
-  dwcp::DeltaRecord::Read(kind, record.data(), record.size()).value().ApplyTo(page.data());
+  dwcp::DeltaRecord::Read(record.data(), record.size()).value().ApplyTo(page.data());
 }
 
 // Each three bytes of the input are an offset and a value to write there.
@@ -39,15 +39,14 @@ void CarryEdits(const uint8_t* data, size_t bytes) {
   const dwcp::PageDigest digest = digester.Digest(after.data());
   Bytes record(dwcp::kDeltaHeaderBytes + cells.bytes());
   Require(dwcp::WriteDelta(record.data(), after.data(), digest, cells) == record.size());
-  const auto delta = dwcp::DeltaRecord::Read(dwcp::EntryKind::kDelta, record.data(), record.size());
+  const auto delta = dwcp::DeltaRecord::Read(record.data(), record.size());
   Require(delta.value().ApplyTo(before.data()) == digest && before == after);
 }
 
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
-  ReadHostileRecord(dwcp::EntryKind::kDelta, data, bytes);
-  ReadHostileRecord(dwcp::EntryKind::kXorDelta, data, bytes);
+  ReadHostileRecord(data, bytes);
   CarryEdits(data, bytes);
   return 0;
 }

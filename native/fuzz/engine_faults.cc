@@ -293,8 +293,7 @@ class Round {
     if (kind == 1) return {Kind::kFixed, {dwcp::Codec::kLz4, 1}};
     if (kind == 2) return {Kind::kFixed, {dwcp::Codec::kZstd, static_cast<int>(random_() % 6)}};
     if (kind == 3) return {Kind::kFixed, {dwcp::Codec::kChain, dwcp::kQuickChainLevel}};
-    const bool is_peer_current = random_() % 4 != 0;
-    return {Kind::kAdaptive, {}, is_peer_current, is_peer_current};
+    return {Kind::kAdaptive, {}};
   }
   std::unique_ptr<ByteEnds> Carry(Side& source, Side& target, int source_link, int target_link,
                                   uint64_t window_bytes, const std::string& directory) {

@@ -79,7 +79,6 @@ export interface NativeEngine {
     kind: string,
     codec: string,
     level: number,
-    isPeerCurrent: boolean,
     wireBytesPerSec: number,
   ): void;
   /** Returns a transfer, or null if the link cannot be probed now. */

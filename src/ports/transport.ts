@@ -227,8 +227,6 @@ export type CodecPolicy =
   | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd' | 'chain'; readonly level: number }
   | {
       readonly kind: 'adaptive';
-      /** Default true. A peer of 0.3.0 is not, and gets neither deltas nor chains. */
-      readonly isPeerCurrent?: boolean;
       /** The lower of the network's rate and the bandwidth limit. Absent if neither is known. */
       readonly wireBytesPerSec?: number;
     };

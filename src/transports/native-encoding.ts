@@ -10,8 +10,8 @@ export function setCodecPolicy(engine: NativeEngine, link: number, policy: Codec
   const { kind } = policy;
   const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
   assert(Number.isInteger(level) && level >= 0 && level <= ZSTD_LEVEL_MAX, `no level ${level}`);
-  const { isPeerCurrent = true, wireBytesPerSec = 0 } = kind === 'adaptive' ? policy : {};
-  engine.setCodecPolicy(link, kind, codec, level, isPeerCurrent, wireBytesPerSec);
+  const { wireBytesPerSec = 0 } = kind === 'adaptive' ? policy : {};
+  engine.setCodecPolicy(link, kind, codec, level, wireBytesPerSec);
 }
 
 export function openBandwidthProbe(

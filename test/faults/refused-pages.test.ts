@@ -17,7 +17,7 @@ import { RawPeer } from './raw-peer.ts';
 
 const NAME = { transferId: 1, epoch: 1 };
 /** `EntryKind` of `native/engine/frame.h`. */
-const KIND = { whole: 0, known: 1, xorDelta: 2, copy: 3, delta: 4 } as const;
+const KIND = { whole: 0, known: 1, copy: 3, delta: 4 } as const;
 const FIRST = Buffer.alloc(PAGE_BYTES, 'first');
 const SECOND = changed(FIRST, { offset: 8, bytes: Uint8Array.of(1) });
 const THIRD = changed(SECOND, { offset: 800, bytes: Uint8Array.of(1) });
@@ -82,16 +82,6 @@ test('a delta that lacks a changed cell, as after a collision of hashes, is refu
   await send(2, 0, KIND.delta, deltaRecord(THIRD, 800));
   assert.ok(firstPage().equals(FIRST));
   assert.equal(receiver.counters().refusedPages, 1);
-});
-
-test('the XOR delta of a sender of 0.3.0 is applied', async (t) => {
-  const { send, firstPage } = await openReceiver(t);
-  await send(1, 0, KIND.whole, FIRST);
-  // Ten bytes of runs: skip one word, and XOR the next.
-  const word = FIRST.subarray(8, 16).map((byte, at) => byte ^ SECOND.readUInt8(8 + at));
-  const runs = Buffer.of(10, 0, 1, 0, ...word);
-  await send(2, 0, KIND.xorDelta, Buffer.concat([digestOf(FIRST), digestOf(SECOND), runs]));
-  assert.ok(firstPage().equals(SECOND));
 });
 
 test('without a digest key, copies and deltas are refused, because equal digests then prove nothing', async (t) => {

@@ -168,22 +168,17 @@ test('where hashes do not fit for every page, half go to the first pages and hal
   }
 });
 
-for (const isPeerCurrent of [true, false]) {
-  test(`unchanged pages take a few bytes, and repair memory that differs, for a peer that reads ${isPeerCurrent ? '' : 'no '}deltas`, async (t) => {
-    const world = await World.start({ kind: 'adaptive', isPeerCurrent }, { isCoarse: true });
-    t.after(() => world.close());
-    world.write(0, randomBytes(8 * MIB));
-    const first = await world.send();
-    world.write(700 * PAGE_BYTES + 5, randomBytes(8));
-    world.damage(900 * PAGE_BYTES);
-    const second = await world.send();
-    assert.deepEqual(
-      [second.duplicatePages, second.deltaPages, world.refusedPages()],
-      [2047, isPeerCurrent ? 1 : 0, 1],
-    );
-    assert.ok(second.wireBytes - first.wireBytes < 2048 * 24, JSON.stringify(second));
-  });
-}
+test('unchanged pages take a few bytes, and repair memory that differs', async (t) => {
+  const world = await World.start({ kind: 'adaptive' }, { isCoarse: true });
+  t.after(() => world.close());
+  world.write(0, randomBytes(8 * MIB));
+  const first = await world.send();
+  world.write(700 * PAGE_BYTES + 5, randomBytes(8));
+  world.damage(900 * PAGE_BYTES);
+  const second = await world.send();
+  assert.deepEqual([second.duplicatePages, second.deltaPages, world.refusedPages()], [2047, 1, 1]);
+  assert.ok(second.wireBytes - first.wireBytes < 2048 * 24, JSON.stringify(second));
+});
 
 test('a page that went as a copy of another is the base of a delta, and one that went as zeros is not', async (t) => {
   const world = await World.start({ kind: 'adaptive' });
@@ -255,22 +250,20 @@ test('memory arrives intact although policies change between and during batches 
   }
 });
 
-for (const isPeerCurrent of [true, false]) {
-  test(`a slow link chains its chunks ${isPeerCurrent ? 'for a current peer' : 'never for 0.3.0'}`, async (t) => {
-    const world = await World.start({ kind: 'adaptive', isPeerCurrent, wireBytesPerSec: 1e6 });
-    t.after(() => world.close());
-    world.pair.source.setMaxBandwidth(16 * MIB);
-    const text = Buffer.from(randomBytes(MIB).toString('hex'));
-    const sent = [];
-    for (let round = 0; round < 5; round += 1) {
-      // Shifted, so that no page is a copy of another.
-      for (let i = 0; i < 4; i += 1) world.write(2 * i * MIB, text.subarray(1 + 4 * round + i));
-      sent.push((await world.send()).wireBytes);
-    }
-    const lastBytes = (sent[4] ?? 0) - (sent[3] ?? 0);
-    assert.equal(lastBytes < 3.5 * MIB, isPeerCurrent, `${lastBytes} bytes`);
-  });
-}
+test('a slow link chains its chunks', async (t) => {
+  const world = await World.start({ kind: 'adaptive', wireBytesPerSec: 1e6 });
+  t.after(() => world.close());
+  world.pair.source.setMaxBandwidth(16 * MIB);
+  const text = Buffer.from(randomBytes(MIB).toString('hex'));
+  const sent = [];
+  for (let round = 0; round < 5; round += 1) {
+    // Shifted, so that no page is a copy of another.
+    for (let i = 0; i < 4; i += 1) world.write(2 * i * MIB, text.subarray(1 + 4 * round + i));
+    sent.push((await world.send()).wireBytes);
+  }
+  const lastBytes = (sent[4] ?? 0) - (sent[3] ?? 0);
+  assert.ok(lastBytes < 3.5 * MIB, `${lastBytes} bytes`);
+});
 
 test('chained chunks arrive intact over streams that overtake each other and fail', async (t) => {
   const world = await World.start({ kind: 'fixed', codec: 'chain', level: 1 }, { streams: 6 });

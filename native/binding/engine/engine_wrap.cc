@@ -217,8 +217,7 @@ void EngineWrap::SetMaxBandwidth(const Napi::CallbackInfo& info) {
 
 void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {
   CodecPolicy policy = PolicyFrom(info, 1);
-  policy.peer_reads_deltas = policy.peer_reads_chains = info[4].As<Napi::Boolean>();
-  policy.wire_bytes_per_sec = ToUint64(info, 5);
+  policy.wire_bytes_per_sec = ToUint64(info, 4);
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) link->SetCodecPolicy(policy);
 }

@@ -12,7 +12,7 @@ namespace {
 
 // Whether a record refers to data that the receiver might not have.
 bool MayBeMissing(EntryKind kind) {
-  return kind == EntryKind::kKnown || IsDelta(kind) || kind == EntryKind::kCopy;
+  return kind == EntryKind::kKnown || kind == EntryKind::kDelta || kind == EntryKind::kCopy;
 }
 
 }  // namespace
@@ -219,7 +219,7 @@ void PageReceiver::Write(const FrameHeader& header, const MapEntry* map, const u
             write_result = WriteCopiedPage(header.seq, page, ReadCopy(source), built);
             source += kCopyBytes;
           } else {
-            const auto delta = DeltaRecord::Read(entry.kind(), source, source_end - source);
+            const auto delta = DeltaRecord::Read(source, source_end - source);
             DWCP_CHECK(delta.has_value(), "records are checked before they are written");
             write_result = WriteDeltaPage(header.seq, page, *delta, built);
             source += delta->bytes();

@@ -300,9 +300,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const Slice slice = TakeSlice(chunk_bytes, nullptr);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
-  const EncodeContext context{
-      history.get(),      &filter,         seq,
-      core_.cumulative(), slice.is_resend, chooser.policy().peer_reads_deltas};
+  const EncodeContext context{history.get(), &filter, seq, core_.cumulative(), slice.is_resend};
   EncodedPages built;
   uint64_t page = slice.first;
   uint64_t cpu_us, took_us;
