@@ -70,7 +70,10 @@ function describeWhyOff(
   const end = lastRunEnd(vm, knowledge);
   const start = shell`dwcp vm start ${vm}`;
   if (end?.ending === 'stopped') return null;
-  if (obstacle !== null && (end !== null || deadHosts.has(entry?.owner ?? ''))) return obstacle;
+  // A lease can expire before the failure detector calls its host dead.
+  const isOwnerGone = (): boolean =>
+    deadHosts.has(entry?.owner ?? '') || knowledge.expiredRenewalOf(vm) !== null;
+  if (obstacle !== null && (end !== null || isOwnerGone())) return obstacle;
   if (end === null) return entry && describeWhyNeverRan(entry, knowledge);
   const cause = PHRASE_BY_ENDING[end.ending];
   if (cause === undefined) return null;
