@@ -61,7 +61,7 @@ export function watchShutdowns(site: Site): void {
 export function isShutdownOverdue(site: Site, host: SimHost): boolean {
   const { shutdownSinceUs } = site.machine(host);
   if (shutdownSinceUs === null) return false;
-  // The clock of a host with a guard drifts by more, and the agent has no other.
-  const clockRate = 1 + (site.protection?.guardOf(host).driftPpm ?? 0) / 1e6;
+  // The clock of a host with a guard may run faster, and the agent has no other.
+  const clockRate = 1 + Math.max(0, site.protection?.guardOf(host).driftPpm ?? 0) / 1e6;
   return (site.world.nowUs - shutdownSinceUs) * clockRate >= SHUTDOWN_TIMEOUT_MS * 990;
 }
