@@ -41,7 +41,7 @@ const copy = optional(fc.record({ checksum: count, mayHaveStaleFiles: flag }));
 
 export const REQUESTS: Record<CallRequest['type'], fc.Arbitrary<object>> = {
   start: boot,
-  admit: boot,
+  admit: fc.record({ vm: name, stateIsLost: flag, isRepeated: flag }),
   resume: fc.record({ vm: name, epoch: count }),
   restart: namedVm,
   stop: fc.record({ vm: name, force: flag, epoch: optional(count) }),
