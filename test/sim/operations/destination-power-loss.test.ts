@@ -347,7 +347,7 @@ it('a failover leaves the frozen copy to the operator if the destination stays d
     while (!log()?.wantedVmStates.startObstacleByVm.has('db')) yield* op.sleep(1);
     assert.equal(
       log()?.wantedVmStates.startObstacleByVm.get('db'),
-      `a migration of "db" has left a frozen copy on "${outage.from.name}"`,
+      `a migration of "db" has left a frozen copy on "${outage.from.name}". See what it waits for, and how to claim the VM if its destination is dead, by running on ${outage.from.name}: dwcp migrations`,
     );
     yield* discardFrozenCopy(op, outage);
     yield* start(op, outage);
