@@ -10,7 +10,7 @@ import {
   rmdirSync,
   writeFileSync,
 } from 'node:fs';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { TestContext } from 'node:test';
 import { identifyProcess } from '../../src/hypervisors/process/control.ts';
@@ -35,10 +35,9 @@ function start(t: TestContext, [program = '', ...args]: readonly string[], env =
   const identity = identifyProcess(child.pid ?? 0) ?? assert.fail(`${program} did not start`);
   const exited = once(child, 'exit');
   t.after(async () => {
-    const cgroup = `${cgroupMountPoint()}${cgroupPathOf(identity.pid)}`;
     child.kill('SIGKILL');
     await exited;
-    if (basename(cgroup) === `dwcp-frozen-${identity.pid}`) await removeCgroup(cgroup);
+    await removeCgroup(`${cgroupMountPoint()}${cgroupPathOf('self')}/dwcp-frozen-${identity.pid}`);
   });
   const vm: GuestReference = { kind: 'qemu', name: 'my web', socketPath: '/run/a b', ...identity };
   return { child, vm };
