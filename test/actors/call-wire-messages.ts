@@ -36,12 +36,12 @@ const blocks = optional(fc.record({ file, offsets, digests: few(text) }));
 const query = fc.record({ file, identity, digests: few(text), blocks, isProven: flag });
 const target = fc.record({ file, identity, machine: text, localId: text });
 const namedVm = fc.record({ vm: name });
-const boot = fc.record({ vm: name, stateIsLost: flag });
+const boot = fc.record({ vm: name, stateIsLost: flag, isRepeated: flag });
 const copy = optional(fc.record({ checksum: count, mayHaveStaleFiles: flag }));
 
 export const REQUESTS: Record<CallRequest['type'], fc.Arbitrary<object>> = {
   start: boot,
-  admit: fc.record({ vm: name, stateIsLost: flag, isRepeated: flag }),
+  admit: boot,
   resume: fc.record({ vm: name, epoch: count }),
   restart: namedVm,
   stop: fc.record({ vm: name, force: flag, epoch: optional(count) }),

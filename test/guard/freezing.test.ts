@@ -110,7 +110,7 @@ test(
     const hide = `umount --lazy ${cgroupMountPoint()} && exec "$@"`;
     const without = await setUp(t, { prefix: ['unshare', '--mount', 'sh', '-c', hide, 'sh'] });
     await without.watch(due(unfreezable, 0));
-    await without.guard.logs(/cannot be frozen.*is killed, and its writes are flushed/s);
+    await without.guard.logs(/cannot be frozen.*has exited, and its writes have ended/s);
     await exitOf(unfreezable);
   },
 );
