@@ -85,7 +85,7 @@ export class Parking implements GuestParking {
     else this.#answer([done], succeeded(undefined));
   }
 
-  /** Closes the latch for good. Throws unless the last park has succeeded. */
+  /** Closes the latch permanently. Throws unless the last park has succeeded. */
   beginSaving(): void {
     if (!this.#latch.isConfirmed)
       throw new DwcpError('ERR_DWCP_GUEST_STATE', 'it has not released its storage');

@@ -64,7 +64,7 @@ function lacksDevice({ host, record }: Member, victim: string): boolean {
   return host !== victim && !mayBeUnlisted && !devices.includes(victim);
 }
 
-function listNames(names: readonly string[]): string {
+export function listNames(names: readonly string[]): string {
   const shown = names.slice(0, NAMES_SHOWN_MAX).join(', ');
   const omittedCount = names.length - NAMES_SHOWN_MAX;
   return omittedCount > 0 ? `${shown} and ${omittedCount} more` : shown;

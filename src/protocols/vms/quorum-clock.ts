@@ -1,7 +1,7 @@
 /**
  * The time by which one host judges another's silence. It stands still without a quorum, because
  * then the fault may be this host's, and the other could not have reached the log anyway. It also
- * stands still while failover is suspended.
+ * stops while failover is suspended.
  */
 
 import type { HostKnowledge } from './procedure.ts';

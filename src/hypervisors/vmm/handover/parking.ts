@@ -62,7 +62,7 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
   }
 
   function* pause(): Steps<void> {
-    // An earlier SIGSTOP may be waiting for the guard's thaw, and would then stop QEMU for good.
+    // An earlier SIGSTOP may be waiting for the guard's thaw, and would then leave QEMU stopped.
     qemu.thaw();
     // A VM that cannot be parked runs on until its deadline, which a renewal may still move.
     yield* call<void>((done) => storage.tpm.requireReleasable(done));

@@ -4,10 +4,9 @@ import type { FailoverSuspension } from '../../../ports/failover-suspension.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { FORMAT_7 } from '../../ownership/formats.ts';
 import type { ReplicatedState } from '../../ownership/state.ts';
+import { listNames } from '../fence-coverage.ts';
 
-const HOSTS_SHOWN_MAX = 8;
-
-export const RESUME_HINT = 'Resume it with: dwcp failover resume';
+const RESUME_HINT = 'Resume it with: dwcp failover resume';
 
 /** The hosts whose lease still covers a VM, and which must therefore pause it without a quorum. */
 export function armedHostsOf({ hostLeases }: ReplicatedState): readonly string[] {
@@ -57,19 +56,11 @@ export function describeSuspension({ isOrdered, by, awayHosts }: FailoverSuspens
   const consequence = 'so no VM fails over and no host is fenced';
   if (isOrdered)
     return `failover is suspended${by ? ` by ${by}` : ''}, ${consequence}. ${RESUME_HINT}`;
-  return `failover is suspended while ${listHosts(awayHosts)} are away, ${consequence}. It resumes when the quorum is back`;
+  return `failover is suspended while ${listNames(awayHosts)} are away, ${consequence}. It resumes when the quorum is back`;
 }
 
 /** Null once every host has ended its lease. */
 export function describeArmedHosts({ armedHosts }: FailoverSuspension): string | null {
   if (armedHosts.length === 0) return null;
-  return `the lease of ${listHosts(armedHosts)} has not ended, so protected VMs there still pause without a quorum. Check the agent and its links`;
-}
-
-function listHosts(hosts: readonly string[]): string {
-  const omittedCount = hosts.length - HOSTS_SHOWN_MAX;
-  return (
-    hosts.slice(0, HOSTS_SHOWN_MAX).join(', ') +
-    (omittedCount > 0 ? ` and ${omittedCount} more` : '')
-  );
+  return `the lease of ${listNames(armedHosts)} has not ended, so protected VMs there still pause without a quorum. Check the agent and its links`;
 }
