@@ -5,6 +5,7 @@
  */
 
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { EventNote } from '../../ports/events.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { Guarded } from '../../ports/lease.ts';
@@ -58,7 +59,7 @@ export interface HostKnowledge {
   /** Differs after each boot of this host. */
   readonly bootId: string | null;
   /** This host's reports of ended VMs that the log does not have yet. */
-  readonly unloggedRunEnds: () => ReadonlyMap<string, RunEnd>;
+  readonly unloggedRunEnds: () => ReadonlyMap<string, RunEnd & { readonly event?: EventNote }>;
   /**
    * This host has a process of the VM: running, frozen, or unresponsive since the agent started.
    */

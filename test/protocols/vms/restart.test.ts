@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
+import { END_REASONS } from '../../../src/protocols/events/reasons.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
@@ -98,6 +99,21 @@ test('a domain that was saved when its host went down continues there without au
   assert.ok(!isWanted(saved('hostDown', 'a', false)));
   assert.ok(!isWanted(saved('hostDown', 'b')));
   assert.equal(waitsFor(saved('hostDown', 'b')), 'it went down with b; a restart follows');
+});
+
+test('a VM that the guard killed is not said to have gone down with its host', () => {
+  for (const reason of [END_REASONS.guard, END_REASONS.guardWithoutAgent]) {
+    const scene = ended('hostDown');
+    const epoch = run(scene, 'a');
+    const end = { host: 'a', epoch, ending: 'hostDown', bootId: null, event: { reason } } as const;
+    scene.pendingEnds.set('x', end);
+    assert.match(waitsFor(scene), /the guard killed it on a; a restart follows/);
+    scene.pendingEnds.clear();
+    assert.ok(scene.log.apply({ type: 'ended', vm: 'x', ...end }).ok);
+    assert.match(waitsFor(scene), /the guard killed it on a; a restart follows/);
+    assert.ok(report(scene, run(scene, 'a'), 'hostDown'));
+    assert.match(waitsFor(scene), /it went down with a/);
+  }
 });
 
 test("a VM's desired state survives failed starts and a snapshot of the log", () => {

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { writableDisksOfSpec } from '../../../src/actors/definitions/defined-disks.ts';
+import type { EndReport } from '../../../src/actors/node/custody/end-reports.ts';
 import type { ReportedDomain } from '../../../src/ports/domains.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
-import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
 import { NO_RULES, type VmRules } from '../../../src/ports/placement.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
@@ -43,7 +43,7 @@ export class Scene {
   isProtectionWanted = false;
   protectionObstacle: ProtectionObstacle | null = null;
   settings = DEFAULT_SETTINGS;
-  readonly pendingEnds: Map<string, RunEnd> = new Map();
+  readonly pendingEnds: Map<string, EndReport> = new Map();
   diskHost: string | null = null;
   /** The hosts whose disks are out of date. */
   stale: string[] = [];

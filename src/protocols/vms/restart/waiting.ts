@@ -1,10 +1,12 @@
 /** Says of each VM that should run, and does not, what it waits for. */
 
+import type { ClusterEvent } from '../../../ports/events.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
-import type { RunEnding } from '../../../ports/ownership/wanted.ts';
+import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
+import { END_REASONS } from '../../events/reasons.ts';
 import { isFailoverOperator } from '../../ownership/host-leases.ts';
 import { startObstacleText } from '../errors.ts';
 import type { HostKnowledge } from '../procedure.ts';
@@ -75,7 +77,9 @@ function describeWhyOff(
     deadHosts.has(entry?.owner ?? '') || knowledge.expiredRenewalOf(vm) !== null;
   if (obstacle !== null && (end !== null || isOwnerGone())) return obstacle;
   if (end === null) return entry && describeWhyNeverRan(entry, knowledge);
-  const cause = PHRASE_BY_ENDING[end.ending];
+  const cause = wasKilledByGuard(vm, end, knowledge)
+    ? 'its lease was not renewed in time, so the guard killed it on'
+    : PHRASE_BY_ENDING[end.ending];
   if (cause === undefined) return null;
   const willBeRestarted =
     RESTARTABLE_ENDINGS.has(end.ending) &&
@@ -84,6 +88,19 @@ function describeWhyOff(
     ? 'a restart follows'
     : `run "${start}", or "dwcp vm stop" to leave it off`;
   return `${cause} ${end.host}; ${next}`;
+}
+
+/** Such a run ends as `hostDown`, so that it is restarted alike. Only its event tells them apart. */
+function wasKilledByGuard(vm: string, end: RunEnd, knowledge: HostKnowledge): boolean {
+  if (end.ending !== 'hostDown') return false;
+  const unlogged = knowledge.unloggedRunEnds().get(vm);
+  const isOfThatEnd = ({ kind, epoch }: ClusterEvent): boolean =>
+    kind === 'stop' && epoch === end.epoch;
+  const event =
+    unlogged?.epoch === end.epoch
+      ? unlogged.event
+      : knowledge.log().events.about({ vm }).findLast(isOfThatEnd);
+  return event?.reason === END_REASONS.guard || event?.reason === END_REASONS.guardWithoutAgent;
 }
 
 /** For a VM that has changed its owner, and has not run since. */
