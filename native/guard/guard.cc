@@ -64,7 +64,11 @@ Message Guard::Answer(const Message& request) {
   const std::string& agent = request.text;
   if (request.verb == "watch") {
     Watch(agent, request.vms);
-    return {"watchdog", watchdog_->kind() + ' ' + std::to_string(GraceMs()), {}};
+    Message answer{"watchdog", watchdog_->kind() + ' ' + std::to_string(GraceMs()), {}};
+    for (const GuardedVm& entry : entries_) {
+      if (entry.vm().agent == agent && entry.is_ending()) answer.vms.push_back(entry.vm());
+    }
+    return answer;
   }
   if (request.verb != "list") throw std::runtime_error("the request is unknown");
   Message answer{"vms", "", {}};

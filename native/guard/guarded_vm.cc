@@ -33,17 +33,22 @@ bool GuardedVm::Step(const Timing& timing) {
   if (vm_.writers.empty()) return false;
   // A stage may be over at once, and then the next one begins in the same step.
   bool has_changed = vm_.stage == Stage::kLeased && StepLeased();
-  const bool may_hold = HasPassed(StarvingSinceUs(timing), timing.timeout_us, kHoldAtPercent);
-  if (writes_) has_changed |= writes_->Step(may_hold && vm_.stage == Stage::kFrozen);
+  if (writes_) has_changed |= writes_->Step(MayHold(timing));
   if (vm_.stage == Stage::kFrozen) has_changed |= StepFrozen(timing);
   if (vm_.stage == Stage::kCondemned) has_changed |= StepCondemned();
   if (vm_.stage == Stage::kKilled) has_changed |= StepKilled();
   return has_changed;
 }
 
-// VMs with different deadlines share one timeout.
+// VMs with different deadlines share one timeout. A killed VM may have had a later deadline since.
 uint64_t GuardedVm::StarvingSinceUs(const Timing& timing) const {
-  return std::min(vm_.stopped_at_us, timing.starving_since_us);
+  return std::min(std::max(vm_.stopped_at_us, vm_.deadline_us), timing.starving_since_us);
+}
+
+// A condemned VM could still open another file. For a lost one, a block would only force a reset.
+bool GuardedVm::MayHold(const Timing& timing) const {
+  if (vm_.stage == Stage::kCondemned || vm_.is_lost || has_lease()) return false;
+  return HasPassed(StarvingSinceUs(timing), timing.timeout_us, kHoldAtPercent);
 }
 
 bool GuardedVm::StepLeased() {
@@ -140,21 +145,36 @@ bool GuardedVm::StepKilled() {
 void GuardedVm::Update(const Vm& listed) {
   const bool is_renewed = listed.deadline_us > std::max(vm_.deadline_us, NowUs());
   vm_.is_parked = listed.is_parked;
-  if (!writes_) {
+  // A VM that has left the lease may be covered again, and then has an earlier deadline.
+  if (!writes_ || has_lease()) {
     vm_.deadline_us = listed.deadline_us;
-  } else if (is_renewed && (vm_.stage == Stage::kFrozen || writes_->are_held_in_kernel())) {
-    Log("thawing " + NameOf(vm_) + ", because its lease has been renewed");
-    if (vm_.stage == Stage::kCondemned) {
-      for (const Writer& writer : vm_.writers) Signal(writer.id, SIGKILL);
-    }
-    Resume();
-    vm_.deadline_us = listed.deadline_us;
+    return;
   }
+  if (!is_renewed) return;
+  vm_.deadline_us = listed.deadline_us;
+  if (vm_.stage == Stage::kFrozen && IsExiting(vm_.id)) Condemn("its main process has ended");
+  if (vm_.stage == Stage::kFrozen) {
+    Log("thawing " + NameOf(vm_) + ", because its lease has been renewed");
+    Resume();
+  } else {
+    Log("flushing the last writes of " + NameOf(vm_) + ", because its lease has been renewed");
+    EndBlocks();
+  }
+}
+
+void GuardedVm::EndBlocks() {
+  for (Writer& writer : vm_.writers) {
+    for (Output& output : writer.outputs) {
+      if (output.writes == Writes::kHeld) output.writes = Writes::kUnproven;
+      output.blocked.clear();
+    }
+  }
+  writes_.emplace(vm_, blocks_);
 }
 
 void GuardedVm::Resume() {
   for (Writer& writer : vm_.writers) {
-    if (vm_.stage == Stage::kFrozen) LogFailure([&] { SetDiscardOnClose(writer, false); });
+    LogFailure([&] { SetDiscardOnClose(writer, false); });
     Thaw(writer);
   }
   writes_.reset();
@@ -183,6 +203,7 @@ void GuardedVm::NoteFiles() {
 
 bool GuardedVm::is_overdue() const {
   if (!writes_) return is_due();
+  if (has_lease()) return false;
   // Nothing but a reset discards what the kernel has queued for a file.
   if (vm_.stage == Stage::kCondemned || (vm_.is_lost && writes_->are_held_in_kernel())) return true;
   return !writes_->are_proven();
@@ -190,8 +211,11 @@ bool GuardedVm::is_overdue() const {
 
 bool GuardedVm::has_work_left() const {
   if (!writes_) return !vm_.is_parked && !vm_.writers.empty();
+  if (has_lease()) return !writes_->are_flushed();
   return is_overdue() || (vm_.stage == Stage::kFrozen && writes_->keep_others_out());
 }
+
+bool GuardedVm::has_lease() const { return !vm_.is_lost && NowUs() < vm_.deadline_us; }
 
 bool GuardedVm::is_due() const {
   return !vm_.is_parked && !vm_.writers.empty() && NowUs() >= vm_.deadline_us;

@@ -34,6 +34,8 @@ class GuardedVm {
   bool is_overdue() const;
   // The guard has yet to freeze or kill it, or to prove its writes.
   bool has_work_left() const;
+  // It is dead or about to be killed, and has not yet exited with all its writes ended.
+  bool is_ending() const { return writes_ && vm_.stage != Stage::kFrozen; }
   bool is_forgotten() const { return vm_.is_lost && vm_.writers.empty(); }
 
  private:
@@ -45,7 +47,10 @@ class GuardedVm {
   void ForgetFlushes();
   void Condemn(const std::string& reason);
   void Resume();
+  void EndBlocks();
   bool is_due() const;
+  bool has_lease() const;
+  bool MayHold(const Timing& timing) const;
   uint64_t StarvingSinceUs(const Timing& timing) const;
 
   Vm vm_;

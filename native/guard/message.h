@@ -5,6 +5,8 @@
 //   vm PID START_TICKS DEADLINE_US IS_PARKED LABEL     any number of these
 //   end
 //
+// The answer to "watch" lists the VMs that are dead or being killed, and may have writes left.
+//
 // Under the verb "saved", each VM is followed by what the guard has found out about it:
 //
 //   agent NAME

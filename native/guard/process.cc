@@ -46,6 +46,11 @@ bool HasExited(const ProcessId& id) {
   return has_exited;
 }
 
+bool IsExiting(const ProcessId& id) {
+  const Stat stat = ReadStat(ProcPath(id.pid, "stat"));
+  return stat.start_ticks != id.start_ticks || stat.is_exiting();
+}
+
 bool IsThawed(const ProcessId& id) {
   const Stat stat = ReadStat(ProcPath(id.pid, "stat"));
   return stat.start_ticks == id.start_ticks &&

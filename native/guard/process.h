@@ -16,6 +16,9 @@ struct Stat {
   char state = 'X';
   unsigned flags = 0;
   std::optional<uint64_t> start_ticks;
+
+  // 0x4 is the kernel's PF_EXITING.
+  bool is_exiting() const { return !start_ticks || (flags & 0x4) != 0; }
 };
 Stat ReadStat(const std::string& path);
 
@@ -24,6 +27,9 @@ bool Exists(const ProcessId& id);
 
 // Whether every thread has exited, so that all its descriptors are closed.
 bool HasExited(const ProcessId& id);
+
+// Whether the main thread has begun to exit. Closing its files may take as long as their storage.
+bool IsExiting(const ProcessId& id);
 
 // Whether the main thread is neither stopped nor dead.
 bool IsThawed(const ProcessId& id);

@@ -9,11 +9,8 @@
 namespace dwcp {
 namespace {
 
-// PF_EXITING and PF_IO_WORKER of the kernel.
-constexpr unsigned kIsExiting = 0x4;
+// PF_IO_WORKER of the kernel.
 constexpr unsigned kIsIoWorker = 0x10;
-
-bool HasEnded(const Stat& stat) { return !stat.start_ticks || (stat.flags & kIsExiting) != 0; }
 
 // The freezer and SIGKILL both end every interruptible sleep. So the only one left is the
 // freezer's.
@@ -23,11 +20,11 @@ bool IsAtRest(const Stat& stat) {
 
 bool MayThreadWrite(const std::string& thread, const Output& output) {
   const Stat before = ReadStat(thread + "/stat");
-  if (HasEnded(before)) return false;
+  if (before.is_exiting()) return false;
   // The call's number and arguments, or "running" unless the thread really sleeps.
   const std::vector<std::string> call = Split(ReadText(thread + "/syscall"));
   const Stat after = ReadStat(thread + "/stat");
-  if (HasEnded(after)) return false;
+  if (after.is_exiting()) return false;
   if (call.size() < 3 || before.state != after.state) return true;
   if (IsAtRest(after)) return false;
   // swtpm opens and renames its state by name.

@@ -81,6 +81,7 @@ enum class Stage {
   kFrozen,
   // It is killed as soon as its files can be flushed without it.
   kCondemned,
+  // A renewal ends its blocks, and gives its last writes time until the new deadline.
   kKilled,
 };
 

@@ -10,8 +10,9 @@
  * - The VM's writes are flushed. If it still holds locks, it is killed at a second deadline, three
  *   quarters of `graceMs` after the first, so that another host can open its disks.
  * - Its writes are held back, because the guard has blocked this host's traffic to that storage.
- *   Such a VM is not killed. The block ends once every VM that it covers has been renewed. If one
- *   of them is lost, the host resets, unless killing that VM discards its writes.
+ *   Such a VM is not killed, but it may be dead already. The block ends once every VM that it
+ *   covers has been renewed. If one of them is lost, the host resets, unless killing that VM
+ *   discards its writes.
  * - It was killed, and its writes have ended.
  */
 
@@ -44,9 +45,15 @@ export interface Guard {
    * - A list without it means that it was lost. It is killed, and its held writes never land.
    * - `isParked` counts once its writes are flushed.
    *
+   * The same deadline lets the held writes of a dead VM through, and the guard then flushes them.
    * A guard of 0.4.0 kills at the deadline, and no call saves such a VM.
    */
-  watch(vms: readonly GuardedVm[], done: Completion<Watchdog>): void;
+  watch(vms: readonly GuardedVm[], done: Completion<WatchAnswer>): void;
+}
+
+export interface WatchAnswer extends Watchdog {
+  /** The VMs that were dead or killed after a deadline, and whose last writes may still land. */
+  readonly endingVms: readonly GuestReference[];
 }
 
 export interface GuardedVm {

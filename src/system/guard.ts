@@ -3,7 +3,7 @@
 import { connect } from 'node:net';
 import { uptime } from 'node:os';
 import { z } from 'zod';
-import type { Guard, GuardedVm, Watchdog } from '../ports/guard.ts';
+import type { Guard, GuardedVm, WatchAnswer } from '../ports/guard.ts';
 import { GUEST_KINDS } from '../ports/guest-kinds.ts';
 import { DwcpError } from '../util/errors.ts';
 import { completeFromPromise } from '../util/promised.ts';
@@ -35,10 +35,10 @@ export function socketGuard(socket: string, agent: string): Guard {
       throw error;
     }
   };
-  const watch = async (vms: readonly GuardedVm[]): Promise<Watchdog> => {
-    const { text } = await ask(socket, [`watch ${agent}`, ...vms.map(formatVm)]);
+  const watch = async (vms: readonly GuardedVm[]): Promise<WatchAnswer> => {
+    const { text, records } = await ask(socket, [`watch ${agent}`, ...vms.map(formatVm)]);
     const [kind, graceMs] = checked(watchdogSchema, text.split(' '));
-    return { kind, graceMs };
+    return { kind, graceMs, endingVms: records.map((record) => parseVm(record).reference) };
   };
   return {
     // CLOCK_BOOTTIME, rounded down to 10 ms. That can only make a deadline earlier.

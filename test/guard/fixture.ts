@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { isAlive } from '../../src/hypervisors/process/control.ts';
-import type { GuardedVm, Watchdog } from '../../src/ports/guard.ts';
+import type { GuardedVm, WatchAnswer } from '../../src/ports/guard.ts';
 import type { GuestReference } from '../../src/ports/hypervisor/guest.ts';
 import { socketGuard } from '../../src/system/guard.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -18,7 +18,7 @@ export const ROOT = { skip: process.getuid?.() !== 0 && 'freezing a VM needs roo
 
 export interface Agent {
   list(): Promise<readonly GuardedVm[]>;
-  watch(...vms: GuardedVm[]): Promise<Watchdog>;
+  watch(...vms: GuardedVm[]): Promise<WatchAnswer>;
   due(reference: GuestReference, inMs: number, isParked?: boolean): GuardedVm;
 }
 
@@ -34,7 +34,7 @@ export function agentAt(socket: string, name = '/var/lib/dwcp/a'): Agent {
   const guard = socketGuard(socket, name);
   return {
     list: () => toPromise<readonly GuardedVm[]>((done) => guard.list(done)),
-    watch: (...vms) => toPromise<Watchdog>((done) => guard.watch(vms, done)),
+    watch: (...vms) => toPromise<WatchAnswer>((done) => guard.watch(vms, done)),
     due: (reference, inMs, isParked = false) => ({
       reference,
       deadlineUs: guard.nowUs() + inMs * 1000,

@@ -119,6 +119,24 @@ test('the watchdog starves until the writes are flushed, even if the VM had exit
   await guard.logs(/are flushed.*\ndisarmed/s);
 });
 
+test("a renewal gives a dead VM's writes until its new deadline, and the guard says when they have ended", async (t) => {
+  const { guard, storage, hang, watch, due } = await setUp(t);
+  const vm = await startVm(t, `3>${storage}/disk`);
+  await watch(due(vm, HOUR_MS));
+  process.kill(vm.pid, 'SIGKILL');
+  await exitOf(vm);
+  const heal = hang();
+  await watch(due(vm, 0));
+  const startMs = performance.now();
+  assert.deepEqual((await watch(due(vm, 1_500))).endingVms, [vm]);
+  await guard.logs(/killing.*cannot hold back/s);
+  await guard.logs(WOULD_RESET);
+  assert.ok(performance.now() - startMs > 2_000);
+  heal();
+  await until(async () => (await watch(due(vm, HOUR_MS))).endingVms.length === 0);
+  assert.match(guard.log, FLUSHED);
+});
+
 test(
   'a file opened after the last request is flushed too, before a restarted guard opens the watchdog',
   ROOT,

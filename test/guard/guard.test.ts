@@ -25,7 +25,7 @@ test(
       await startVm(t),
       await startVm(t),
     ];
-    assert.deepEqual(await watch(), { kind: 'stand-in', graceMs: 2_000 });
+    assert.deepEqual(await watch(), { kind: 'stand-in', graceMs: 2_000, endingVms: [] });
     assert.doesNotMatch(guard.log, /armed/);
     await watch(due(dropped, 1_000), due(renewed, 1_000));
     const earlierWithItsPid = { ...other, startTicks: other.startTicks - 1 };

@@ -6,7 +6,7 @@ import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { mayRunOn } from '../site/catalog.ts';
 import { SECOND_US } from '../site/site.ts';
-import { stallUntilFrozen, whileSwitchIsDown } from '../tasks/freezes.ts';
+import { crashMeanwhile, stallUntilFrozen, whileSwitchIsDown } from '../tasks/freezes.ts';
 import { protectionOf, stopAgentInOrder, whileCutOff } from '../tasks/leases.ts';
 import { demand, holds } from './demand.ts';
 import { otherHostsLeave, powerCutBeforeSuspension, suspendedOutage } from './suspension.ts';
@@ -47,6 +47,15 @@ const DRILLS: readonly Drill[] = [
   function* switchReboot(op, _, expirySeconds) {
     yield* whileSwitchIsDown(op, op.site.world.hosts, op.sleep(2 * expirySeconds));
     return true;
+  },
+  function* crashInSwitchReboot(op, host, expirySeconds, vm) {
+    const machine = op.site.machine(host);
+    const { powerLosses } = machine;
+    yield* whileSwitchIsDown(op, op.site.world.hosts, crashMeanwhile(op, vm, 2 * expirySeconds));
+    yield* op.sleep(expirySeconds + FAILOVER_SECONDS);
+    if (machine.powerLosses !== powerLosses)
+      op.site.world.violate(CHECKER, `${host.name} was reset, although nobody took ${vm} over`);
+    return false;
   },
   function* deadSwitchPort(op, host, expirySeconds, vm) {
     const seconds = expirySeconds + FAILOVER_SECONDS + LOCK_LEASE_US / SECOND_US;
@@ -112,7 +121,7 @@ export function* leaseDrill(op: Operator): Script {
 
 function isPossible(op: Operator, { name }: Drill): boolean {
   const { canBlock, graceMs } = protectionOf(op);
-  if (name === 'switchReboot') return canBlock;
+  if (name === 'switchReboot' || name === 'crashInSwitchReboot') return canBlock;
   // The agent needs time to reconnect and to renew before the second deadline.
   return name !== 'stalledAgent' || graceMs >= STALL_GRACE_MIN_MS;
 }

@@ -7,7 +7,7 @@ import {
   type Guard,
   type GuardedVm,
   NO_DEADLINE_US,
-  type Watchdog,
+  type WatchAnswer,
 } from '../../../src/ports/guard.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { SimAgents } from '../../agents/agents.ts';
@@ -50,6 +50,8 @@ export class SimGuard implements Guard {
   readonly #options: GuardOptions;
   /** The listed processes that have passed a deadline, with that deadline. */
   readonly #overdue = new Map<GuestProcess, { vm: OverdueVm; deadlineUs: number }>();
+  /** The processes that were dead when they were renewed after a deadline. */
+  readonly #renewedDead = new WeakSet<GuestProcess>();
   #vms: readonly GuardedVm[] = [];
   #isDead = false;
 
@@ -74,14 +76,14 @@ export class SimGuard implements Guard {
     this.#host.after(200, 'guard', () => done(succeeded(this.#vms)));
   }
 
-  watch(vms: readonly GuardedVm[], done: Completion<Watchdog>): void {
+  watch(vms: readonly GuardedVm[], done: Completion<WatchAnswer>): void {
     const isLost = this.#isDead || this.#misbehaves(2);
     if (!isLost) this.#replaceList(vms);
     const lateUs = this.#misbehaves(5) ? this.#host.random('guard').below(LATE_ANSWER_MAX_US) : 0;
     const outcome =
       isLost || this.#misbehaves(2)
         ? failed(new DwcpError('ERR_DWCP_TIMEOUT', 'the guard does not answer'))
-        : succeeded({ kind: 'hardware', graceMs: this.#options.graceMs } as const);
+        : succeeded(this.#answer());
     this.#host.after(200 + lateUs, 'guard', () => done(outcome));
   }
 
@@ -109,17 +111,28 @@ export class SimGuard implements Guard {
     return [...processes.values()].find(({ pid }) => pid === reference.pid);
   }
 
+  #answer(): WatchAnswer {
+    const { writers } = storageOf(this.#host).link;
+    const endingVms = this.#vms.flatMap((vm) => {
+      const process = this.processOf(vm);
+      const isEnding = process && this.#renewedDead.has(process) && writers.has(process);
+      return isEnding ? vm.reference : [];
+    });
+    this.#site.world.sometimes("a dead VM's writes outlasted its renewal", endingVms.length > 0);
+    return { kind: 'hardware', graceMs: this.#options.graceMs, endingVms };
+  }
+
   #replaceList(vms: readonly GuardedVm[]): void {
     this.#vms = vms;
     for (const [process, { vm, deadlineUs }] of this.#overdue) {
       const listed = vms.find((each) => this.processOf(each) === process);
       if (listed === undefined) vm.lose();
-      else if (!vm.isFrozen) continue;
-      else if (listed.isParked && vm.isFlushed) vm.release();
+      else if (vm.isFrozen && listed.isParked && vm.isFlushed) vm.release();
       else if (listed.deadlineUs > Math.max(deadlineUs, this.nowUs())) {
         const hasLeft = listed.deadlineUs === NO_DEADLINE_US && process.isAlive;
         this.#site.world.sometimes('a frozen VM left the lease', hasLeft);
         this.#site.journal.record('thawing', this.#host, { ...listed, process });
+        if (!process.isAlive) this.#renewedDead.add(process);
         vm.release();
       } else continue;
       this.#overdue.delete(process);

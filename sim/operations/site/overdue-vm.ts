@@ -29,6 +29,7 @@ export class OverdueVm {
   #writes: 'unproven' | 'flushed' | 'held' = 'unproven';
   #isFrozen = false;
   #isPastSecondDeadline = false;
+  #isLost = false;
   #hasEnded = false;
 
   /** Without `canFreeze` the VM is killed. */
@@ -57,7 +58,6 @@ export class OverdueVm {
     return this.#writes === 'flushed';
   }
 
-  /** Whether a renewal still saves it, or at least its writes. */
   get isFrozen(): boolean {
     return this.#isFrozen;
   }
@@ -67,6 +67,8 @@ export class OverdueVm {
     const { world, link } = this.#guard;
     world.sometimes('a frozen VM was thawed', this.#process.isAlive);
     world.sometimes('held writes were let through', this.#writes === 'held');
+    const isDead = !this.#process.isAlive;
+    world.sometimes("a dead VM's writes were let through", isDead && this.#writes === 'held');
     this.#hasEnded = true;
     this.#discardIfKilled();
     link.unblock(this);
@@ -77,6 +79,7 @@ export class OverdueVm {
   lose(): void {
     const { world, link } = this.#guard;
     this.#isFrozen = false;
+    this.#isLost = true;
     this.#process.kill();
     this.#discardIfKilled();
     if (this.#writes !== 'held') return;
@@ -112,7 +115,7 @@ export class OverdueVm {
 
   #hold(): void {
     const { canBlock, link } = this.#guard;
-    if (this.#writes !== 'unproven' || !this.#isFrozen || !canBlock) return;
+    if (this.#writes !== 'unproven' || this.#isLost || !canBlock) return;
     this.#writes = 'held';
     this.#process.block.forgetCache();
     link.block(this);

@@ -28,6 +28,9 @@ const FAILURES: readonly Failure[] = [
   (op, host) => whileSwitchIsDown(op, [host], restartAfterDeadline(op, host)),
   (op) => whileSwitchIsDown(op, op.site.world.hosts, op.sleep(drawSeconds(op))),
   (op, host) => whileSwitchIsDown(op, op.site.world.hosts, restartAfterDeadline(op, host)),
+  (op, host, vm) => whileSwitchIsDown(op, [host], crashMeanwhile(op, vm.name, drawSeconds(op))),
+  (op, _, vm) =>
+    whileSwitchIsDown(op, op.site.world.hosts, crashMeanwhile(op, vm.name, drawSeconds(op))),
   rebootSwitchDuringMigration,
   stallUntilFrozen,
   unprotectWhileStalled,
@@ -49,6 +52,14 @@ export function* whileSwitchIsDown(op: Operator, hosts: readonly SimHost[], work
       for (const link of links) link.cut(-1);
     });
   }
+}
+
+/** Waits that long, and kills the VM's process at some point on the way. */
+export function* crashMeanwhile(op: Operator, vm: string, seconds: number): Script {
+  const beforeSeconds = op.drawUs(0, seconds) / SECOND_US;
+  yield* op.sleep(beforeSeconds);
+  for (const copy of op.site.copies.of(vm)) op.site.copies.kill(copy);
+  yield* op.sleep(seconds - beforeSeconds);
 }
 
 /** The agent hangs until the guard has frozen its VMs, and no longer. */

@@ -49,6 +49,7 @@ import type { NodeView } from '../view/view.ts';
 import { type StartChecks, VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
 import { stoppedVmAccess } from '../vms/stopped-vms.ts';
+import { UnregisterGate } from '../vms/unregister-gate.ts';
 import { VOLUME_CALLS } from '../volumes/requests.ts';
 import { HostVolumes } from '../volumes/volumes.ts';
 import { linksOptions } from './link-options.ts';
@@ -150,11 +151,14 @@ function spawnActors(
     !!formerIdentity && !hasHadClusterIdentity(log.machine, formerIdentity);
   const stopped = dependencies.hypervisors.get('stopped');
   const vmParts = (): { vms: VmSubsystem; adoption: VmAdopter } => ({ vms, adoption });
+  const hasGuard = Boolean(dependencies.vms.guard);
+  const unregisterGate = new UnregisterGate(ownership, dependencies.clock, hasGuard);
   const state = {
     stoppedVms:
       stopped instanceof StoppedHypervisor ? stoppedVmAccess(stopped, vmParts) : undefined,
     view,
     ownership,
+    unregisterGate,
     volumes,
     endReports,
     hasChangedCluster: hasJoinedOtherCluster,
@@ -171,6 +175,7 @@ function spawnActors(
   const adoption = new VmAdopter({
     host: options.id,
     ownership,
+    unregisterGate,
     node: actor,
     view,
     offRecords,
@@ -235,6 +240,7 @@ function spawnActors(
     ...wiring,
     peers,
     adoption,
+    unregisterGate,
     events,
     endReports,
     placement,
@@ -371,6 +377,7 @@ function spawnNodeActor(
     | 'view'
     | 'recovery'
     | 'ownership'
+    | 'unregisterGate'
     | 'volumes'
     | 'endReports'
     | 'hasChangedCluster'

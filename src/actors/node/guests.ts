@@ -249,7 +249,7 @@ export class GuestTable {
   }
 
   #onRecordRemoved({ name, epoch, outcome, command }: RecordRemoved, context: NodeContext): void {
-    const { id: host, ownership } = this.#options;
+    const { id: host, unregisterGate } = this.#options;
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
     if (!outcome.ok) {
       reportFault(this.#options, outcome.error);
@@ -267,7 +267,7 @@ export class GuestTable {
     }
     this.#proposeUntilApplied(unregister, context);
     // Wait for the log, because the caller may use the name on another host next.
-    context.effect(() => ownership.propose([unregister], RELEASE_TIMEOUT_MS, done));
+    context.effect(() => unregisterGate.propose([unregister], RELEASE_TIMEOUT_MS, done));
   }
 
   /** The next agent would take a record that is left for a VM that went down with its host. */

@@ -23,6 +23,8 @@ export interface NodeActorOptions extends MigrationHostSettings {
   /** The time of day, in milliseconds since 1970. */
   readonly wallMs: () => number;
   readonly ownership: Ownership;
+  /** For the commands that unregister a VM. They wait until it has left this host's guard. */
+  readonly unregisterGate: Pick<Ownership, 'propose'>;
   readonly recovery: RecoveredNodeState;
   /** Whether the VMs of `recovery` got their epochs in another cluster than this one. */
   readonly hasChangedCluster?: () => boolean;

@@ -343,7 +343,7 @@ export class NodeOwnership {
       key,
       outcome,
     }));
-    context.effect(() => this.#options.ownership.propose([command], null, done));
+    context.effect(() => this.#options.unregisterGate.propose([command], null, done));
   }
 }
 

@@ -41,6 +41,8 @@ export interface StartChecks {
 export interface AdoptionDependencies {
   readonly host: string;
   readonly ownership: Ownership;
+  /** For the commands that unregister a VM. They wait until it has left this host's guard. */
+  readonly unregisterGate: Pick<Ownership, 'propose'>;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
   readonly offRecords: VmOffRecords;
@@ -165,7 +167,7 @@ export class VmAdopter {
     this.#vmsBeingAdopted.add(vm);
     const event = this.#noteOfGivingUp(vm, isConfirmedOff);
     const command = { type: 'unregister', vm, host, epoch: ownershipEntry.epoch, event } as const;
-    ownership.propose([command], null, (answered) => {
+    this.#dependencies.unregisterGate.propose([command], null, (answered) => {
       this.#vmsBeingAdopted.delete(vm);
       done(answered);
     });
@@ -228,7 +230,7 @@ export class VmAdopter {
   }
 
   #perform(run: AdoptionInProgress, effect: AdoptEffect): void {
-    const { ownership, offRecords, view } = this.#dependencies;
+    const { unregisterGate, offRecords, view } = this.#dependencies;
     const { name, onStillPreparing } = run.candidate;
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
@@ -242,7 +244,7 @@ export class VmAdopter {
         const { command } = effect;
         const isStart = command.type === 'register' && !command.staysStopped;
         const noted = isStart ? { ...command, event: run.event } : command;
-        return ownership.propose([noted], REGISTER_TIMEOUT_MS, (outcome) =>
+        return unregisterGate.propose([noted], REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
         );
       }
@@ -341,9 +343,10 @@ export class VmAdopter {
    * because the name of a VM that never ran must not stay taken.
    */
   #unregister(vm: string, epoch: number, { message: detail }: DwcpError): void {
-    const { host, ownership, offRecords } = this.#dependencies;
+    const { host, unregisterGate, offRecords } = this.#dependencies;
     offRecords.ended(vm, epoch);
-    ownership.propose([{ type: 'unregister', vm, host, epoch, event: { detail } }], null, () => {});
+    const unregister = { type: 'unregister', vm, host, epoch, event: { detail } } as const;
+    unregisterGate.propose([unregister], null, () => {});
   }
 }
 

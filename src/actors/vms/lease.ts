@@ -1,7 +1,7 @@
 /** The actor that holds this host's lease: it performs the effects of `LeaseHolder`. */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
-import type { Guard, GuardedVm, Watchdog } from '../../ports/guard.ts';
+import type { Guard, GuardedVm, WatchAnswer, Watchdog } from '../../ports/guard.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { OverdueVm } from '../../protocols/events/pauses.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
@@ -21,6 +21,7 @@ import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
 import type { FailoverSuspender } from './suspension.ts';
+import type { UnregisterGate } from './unregister-gate.ts';
 
 export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly knowledge: HostKnowledge;
@@ -30,6 +31,7 @@ export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
   readonly suspender: FailoverSuspender;
+  readonly unregisterGate: UnregisterGate;
   readonly events: Pick<ClusterEvents, 'lookNow'>;
 }
 
@@ -105,7 +107,7 @@ class LeaseActor {
   }
 
   receive(message: LeaseMessage, context: Context): void {
-    const { guard, knowledge, suspender } = this.#dependencies;
+    const { guard, knowledge, suspender, unregisterGate } = this.#dependencies;
     if (message.type === 'list') return this.#askForInheritedVms(message.attempt, context);
     if (message.type === 'listFailed')
       return context.setTimer('list', context.nowUs() + LIST_RETRY_US, {
@@ -117,6 +119,9 @@ class LeaseActor {
     if (message.type === 'watched') this.#showGuard(message.outcome, context);
     for (const effect of this.#holder.step({ ...message, nowUs: guard.nowUs() }))
       this.#perform(effect, context);
+    context.effect(() =>
+      unregisterGate.update((vm, epoch) => this.#holder.mayBeGuarded(vm, epoch)),
+    );
     // A pause may be over, or this agent gone, before the history's next poll.
     if (this.#holder.overdueVms(guard.nowUs()).size > 0)
       context.effect(() => this.#dependencies.events.lookNow());
@@ -165,7 +170,7 @@ class LeaseActor {
     const { guard, ownership, node } = this.#dependencies;
     switch (effect.type) {
       case 'watch': {
-        const done = context.completion<Watchdog>((outcome) => ({ type: 'watched', outcome }));
+        const done = context.completion<WatchAnswer>((outcome) => ({ type: 'watched', outcome }));
         return context.effect(() => guard.watch(effect.vms, done));
       }
       case 'renew': {

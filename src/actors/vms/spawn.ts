@@ -88,6 +88,7 @@ import { type SpawnedFencing, spawnFencing } from './spawn-fencing.ts';
 import { HostStartChecks } from './start-checks.ts';
 import { storageWatchActor } from './storage-watch.ts';
 import { FailoverSuspender } from './suspension.ts';
+import type { UnregisterGate } from './unregister-gate.ts';
 import { type HostWriters, spawnWriters } from './writers/writers.ts';
 
 export interface VmsDependencies
@@ -98,6 +99,7 @@ export interface VmsDependencies
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
   readonly events: ClusterEvents;
+  readonly unregisterGate: UnregisterGate;
   readonly bootCount: number;
   readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners'>;
   readonly peers: { readonly own: HostPort | null; readonly isLargeCluster: boolean };

@@ -46,7 +46,15 @@ class Host {
     const { view } = this;
     const offRecords = new VmOffRecords({ host: 'a', storage: newStorage(), ownership }, new Map());
     const checks = () => ({ knowledge: new Scene().known, recheck: () => assert.fail() });
-    this.adoption = new VmAdopter({ host: 'a', ownership, node, view, offRecords, checks });
+    this.adoption = new VmAdopter({
+      host: 'a',
+      ownership,
+      unregisterGate: ownership,
+      node,
+      view,
+      offRecords,
+      checks,
+    });
   }
 
   adopt(

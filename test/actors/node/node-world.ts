@@ -83,6 +83,7 @@ export async function startTestNode(
       recovery,
       view,
       ownership,
+      unregisterGate: ownership,
       offRecords,
       isDefined: () => false,
       reportEvent: () => {},

@@ -6,7 +6,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isAlive } from '../../../src/hypervisors/process/control.ts';
 import { HOUR_MS, setUp, WOULD_RESET } from '../../guard/fixture.ts';
-import { startQemu } from '../../guard/vms.ts';
+import { moveToNewCgroup, startQemu } from '../../guard/vms.ts';
 import type { Host } from '../../util/hosts/host.ts';
 import { type SeparateHosts, startHosts } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
@@ -39,6 +39,31 @@ before(async () => {
 after(async () => {
   await unmountNfs(host, mountPoint());
   await hosts.stop();
+});
+
+test('the writes of a VM that the guard must kill are held back too, and flushed after a renewal', async (t) => {
+  const { guard, watch, due } = await setUp(t, { prefix: host.prefix, timeoutMs: 10_000 });
+  const disk = join(EXPORTED, 'killed');
+  writeFileSync(disk, Buffer.alloc(2 ** 16));
+  const drive = `id=disk,if=virtio,format=raw,cache=writeback,file=${mountPoint()}/killed`;
+  const { vm, io } = await startQemu(t, `-drive ${drive}`, host);
+  const cgroup = moveToNewCgroup(t, [vm]);
+  await watch(due(vm, HOUR_MS));
+  await io('write -q -P 1 0 4k');
+  setCable(host, 'down');
+  await watch(due(vm, 0));
+  await guard.logs(/freezing/);
+  writeFileSync(join(cgroup, 'cgroup.freeze'), '0');
+  await guard.logs(/somebody else has thawed it.*holding back/s);
+  setCable(host, 'up');
+  await delay(LEASE_SEC * 1000);
+  assert.equal(readFileSync(disk)[0], 0);
+
+  const hasEnded = async () => (await watch(due(vm, HOUR_MS))).endingVms.length === 0;
+  await until(hasEnded, 'its writes end', { seen: () => guard.log });
+  assert.equal(readFileSync(disk)[0], 1);
+  assert.ok(!isAlive(vm));
+  assert.doesNotMatch(guard.log, WOULD_RESET);
 });
 
 test('writes to NFS are flushed while it answers, and otherwise held back until a renewal', async (t) => {

@@ -11,7 +11,7 @@ import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import { Scene } from './scene.ts';
 
 const PROCESS = { kind: 'memory', name: 'v', pid: 7, startTicks: 1, socketPath: '' } as const;
-const WATCHDOG = succeeded({ kind: 'hardware', graceMs: 20_000 } as const);
+const WATCHDOG = { kind: 'hardware', graceMs: 20_000 } as const;
 
 function begin(log: OwnershipMachine, host: string): void {
   const bootCount = (log.lastBootOf(host)?.bootCount ?? 0) + 1;
@@ -31,7 +31,8 @@ class Cluster {
     bootCount: 1,
     hasBegun: () => this.hasBegun,
     isProtected: () => this.isProtected,
-    localVms: () => [{ reference: { ...PROCESS, pid: this.pid }, epoch: 1 }],
+    localVms: () =>
+      this.hasExited ? [] : [{ reference: { ...PROCESS, pid: this.pid }, epoch: 1 }],
   });
   pid: number = PROCESS.pid;
   hasBegun = true;
@@ -39,6 +40,8 @@ class Cluster {
   isCutOff = false;
   hasGuard = true;
   canPark = true;
+  hasExited = false;
+  isEnding = false;
   guarded: readonly GuardedVm[] = [];
   pending: RenewCommand | null = null;
   readonly events: string[] = [];
@@ -88,7 +91,8 @@ class Cluster {
       if (this.hasGuard) this.guarded = effect.vms;
       this.guardLists.push(effect.vms);
       const refusal = failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'no guard'));
-      return this.step({ type: 'watched', outcome: this.hasGuard ? WATCHDOG : refusal });
+      const answer = succeeded({ ...WATCHDOG, endingVms: this.isEnding ? [PROCESS] : [] });
+      return this.step({ type: 'watched', outcome: this.hasGuard ? answer : refusal });
     }
     if (effect.type === 'renew') {
       this.pending = effect.command;
@@ -169,6 +173,34 @@ test('a VM that could not be parked is left to the guard, and counts as gone dow
   cluster.canPark = true;
   cluster.runUntil(20);
   assert.ok(cluster.guarded[0]?.isParked, 'parking is tried again');
+});
+
+test('a VM that dies in an outage stays in the lease until the guard has flushed its writes', () => {
+  const cluster = cutOff({ canPark: false });
+  cluster.runUntil(30);
+  Object.assign(cluster, { hasExited: true, isEnding: true });
+  cluster.runUntil(60);
+  cluster.reconnect();
+  assert.equal(cluster.guarded[0]?.deadlineUs, 80e6);
+  cluster.runUntil(100);
+  assert.ok(cluster.log.hostLeases.covers('v') && cluster.holder.mayBeGuarded('v', 1));
+  cluster.isEnding = false;
+  cluster.runUntil(101);
+  assert.ok(!cluster.log.hostLeases.covers('v') && !cluster.holder.mayBeGuarded('v', 1));
+});
+
+test('a dead VM that has left the lease stays with the guard until its writes are flushed', () => {
+  const cluster = cutOff({ canPark: false });
+  cluster.hasExited = true;
+  cluster.runUntil(60);
+  cluster.isEnding = true;
+  cluster.reconnect();
+  cluster.runUntil(100);
+  assert.equal(cluster.guarded[0]?.deadlineUs, NO_DEADLINE_US);
+  assert.ok(cluster.holder.mayBeGuarded('v', 1));
+  cluster.isEnding = false;
+  cluster.runUntil(101);
+  assert.deepEqual([cluster.guarded, cluster.holder.mayBeGuarded('v', 1)], [[], false]);
 });
 
 test('a lease expires after its length, the grace and a tenth, and its VM never resumes after a claim', () => {

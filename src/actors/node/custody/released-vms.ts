@@ -99,13 +99,13 @@ export class ReleasedVms<C extends Context> {
   }
 
   #free(vm: string, context: C, onReleased?: () => void): void {
-    const { id: host, ownership, offRecords } = this.#options;
+    const { id: host, unregisterGate, offRecords } = this.#options;
     const epoch = this.#epochByVm.get(vm) ?? 0;
     this.#epochByVm.delete(vm);
     const unregister = { type: 'unregister', vm, host, epoch } as const;
     context.effect(() => offRecords.endRelease(vm));
     this.#proposeUntilApplied(unregister, context);
     if (onReleased !== undefined)
-      context.effect(() => ownership.propose([unregister], RELEASE_TIMEOUT_MS, onReleased));
+      context.effect(() => unregisterGate.propose([unregister], RELEASE_TIMEOUT_MS, onReleased));
   }
 }

@@ -1,6 +1,6 @@
 /** Keeps the guard's list of VMs up to date, with one call at a time. */
 
-import type { Watchdog } from '../../../ports/guard.ts';
+import type { WatchAnswer, Watchdog } from '../../../ports/guard.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { LeasedVm } from './leased-vm.ts';
 
@@ -8,7 +8,7 @@ const RETRY_US = 1_000_000;
 
 export class GuardList {
   #isChanged = false;
-  /** When to repeat a call that has failed. */
+  /** When to repeat a call that has failed, or that found a VM still ending. */
   #retryAtUs: number | null = null;
   /** The VMs of the call that is under way. */
   #sentVms: readonly LeasedVm[] | null = null;
@@ -50,7 +50,7 @@ export class GuardList {
 
   /** Returns the call's VMs if the guard now has the current list, and otherwise none. */
   onAnswer(
-    outcome: Outcome<Watchdog>,
+    outcome: Outcome<WatchAnswer>,
     nowUs: number,
     hasEverRenewed: boolean,
   ): readonly LeasedVm[] {
@@ -63,6 +63,10 @@ export class GuardList {
       return [];
     }
     for (const vm of vms) vm.isGuarded = true;
-    return this.#isChanged ? [] : vms;
+    if (this.#isChanged) return [];
+    for (const vm of vms)
+      vm.mayHavePendingWrites = outcome.value.endingVms.some((each) => vm.isProcess(each));
+    if (vms.some((vm) => vm.mayHavePendingWrites)) this.#retryAtUs = nowUs + RETRY_US;
+    return vms;
   }
 }

@@ -1,10 +1,10 @@
 /**
  * Holds this host's lease. The guard learns of a VM before a renewal lists it, and forgets it only
  * once the log no longer covers it. A deadline counts from the sending of a committed renewal, and a
- * VM is parked shortly before it.
+ * VM is parked shortly before it. A VM that has ended stays until its writes have ended too.
  */
 
-import { type GuardedVm, NO_DEADLINE_US, type Watchdog } from '../../../ports/guard.ts';
+import { type GuardedVm, NO_DEADLINE_US, type WatchAnswer } from '../../../ports/guard.ts';
 import type { RenewCommand } from '../../../ports/ownership/host-lease.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { OverdueVm } from '../../events/pauses.ts';
@@ -24,7 +24,7 @@ export type HolderInput = { readonly nowUs: number } & (
   | { readonly type: 'poll' }
   /** What an earlier agent has left with the guard. Nothing is renewed before this. */
   | { readonly type: 'inherited'; readonly vms: readonly GuardedVm[] }
-  | { readonly type: 'watched'; readonly outcome: Outcome<Watchdog> }
+  | { readonly type: 'watched'; readonly outcome: Outcome<WatchAnswer> }
   | { readonly type: 'renewed'; readonly isCommitted: boolean }
   | { readonly type: 'parked'; readonly attempt: number; readonly isConfirmed: boolean }
   | { readonly type: 'unparkFailed'; readonly vm: string }
@@ -93,7 +93,14 @@ export class LeaseHolder {
   isOverdue(name: string, nowUs: number): boolean {
     const vm = this.#vms.get(name);
     if (vm === undefined) return false;
-    return vm.isHeld || (!vm.phases.is('leaving') && !vm.mayRunAt(nowUs));
+    if (vm.isHeld || vm.mayHavePendingWrites) return true;
+    return !vm.phases.is('leaving') && !vm.mayRunAt(nowUs);
+  }
+
+  /** Whether the guard may still have that run of the VM, and so may have writes of it. */
+  mayBeGuarded(name: string, epoch: number): boolean {
+    const vm = this.#vms.get(name);
+    return !this.#hasInherited || (vm !== undefined && (vm.epoch ?? epoch) === epoch);
   }
 
   /** For the history. */
@@ -111,6 +118,7 @@ export class LeaseHolder {
     this.#nowUs = input.nowUs;
     const effects = this.#receive(input);
     if (!this.#hasInherited) return effects;
+    for (const vm of this.#vms.all) vm.mayHavePendingWrites ||= vm.isDueAt(this.#nowUs);
     if (this.#knowledge.hasBegun()) this.#vms.update();
     return [...effects, ...this.#parkOverdueVms(), ...this.#watchIfDue(), ...this.#renewIfDue()];
   }
@@ -220,9 +228,10 @@ export class LeaseHolder {
   }
 
   /** Only now may a VM resume, because the guard kills one that thaws while its list says parked. */
-  #onWatched(outcome: Outcome<Watchdog>): readonly HolderEffect[] {
+  #onWatched(outcome: Outcome<WatchAnswer>): readonly HolderEffect[] {
     const vms = this.#guard.onAnswer(outcome, this.#nowUs, this.#sequence > 0);
     return vms.flatMap((vm) => {
+      if (vm.phases.is('leaving') && vm.mayHavePendingWrites) return [];
       const { isHeld } = vm;
       if (vm.phases.is('leaving')) this.#vms.remove(vm);
       else if (vm.phases.is('resuming') && this.#mayRun(vm)) vm.phases.enter('running');

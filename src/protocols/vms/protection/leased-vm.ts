@@ -34,6 +34,8 @@ export class LeasedVm {
   hasFailedToPark = false;
   /** The guard has acknowledged the process. */
   isGuarded = false;
+  /** The guard may hold back its writes, or has yet to flush the last ones of its dead process. */
+  mayHavePendingWrites = false;
   #wasHeldWhenLeaving = false;
   #deadlineUs = 0;
   #parkAtUs = 0;
@@ -78,6 +80,11 @@ export class LeasedVm {
   extend(fromUs: number, leaseUs: number): void {
     this.#deadlineUs = Math.max(this.#deadlineUs, fromUs + leaseUs);
     this.#parkAtUs = Math.max(this.#parkAtUs, fromUs + leaseUs * (1 - PARKING_FRACTION));
+  }
+
+  /** Whether the guard freezes it by now, or has done so. */
+  isDueAt(nowUs: number): boolean {
+    return !this.phases.is('new', 'parked', 'leaving') && nowUs >= this.#deadlineUs;
   }
 
   mayRunAt(nowUs: number): boolean {

@@ -73,11 +73,20 @@ export class LeasedVms {
     const { localVms, isProtected, isShuttingDown, log, self } = this.#knowledge;
     // The last hosts of a cluster that shuts down lose their quorum before their guests are done.
     if (this.#isReleasing || isShuttingDown() || log().suspension.isActive) return new Map();
-    const vms = localVms().filter(({ reference: { name }, epoch }) => {
-      const entry = log().get(name);
-      return entry?.owner === self && entry.epoch === epoch && isProtected(name);
-    });
+    const vms = [...this.#vmsWithPendingWrites(), ...localVms()].filter(
+      ({ reference: { name }, epoch }) => {
+        const entry = log().get(name);
+        return entry?.owner === self && entry.epoch === epoch && isProtected(name);
+      },
+    );
     return new Map(vms.map((vm) => [vm.reference.name, vm]));
+  }
+
+  /** Also one whose process has ended. Only a renewal that lists it lets those writes land. */
+  #vmsWithPendingWrites(): readonly LocalVm[] {
+    return this.all.flatMap(({ reference, epoch, phases, mayHavePendingWrites }) =>
+      mayHavePendingWrites && epoch !== null && !phases.is('leaving') ? { reference, epoch } : [],
+    );
   }
 
   owns({ name, epoch }: LeasedVm): boolean {
