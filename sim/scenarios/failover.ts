@@ -19,7 +19,7 @@ const LEFT_OUT: readonly Feature[] = [
 
 const DRILLS = [
   ...['powerCut', 'hungAgent', 'powerCutOfAllHosts', 'networkOutage', 'upgrade'],
-  ...['switchReboot', 'deadSwitchPort', 'stalledAgent'],
+  ...['switchReboot', 'crashInSwitchReboot', 'deadSwitchPort', 'stalledAgent'],
   ...['suspendedOutage', 'powerCutBeforeSuspension', 'otherHostsLeave'],
 ];
 
@@ -38,6 +38,7 @@ const PROBES = [
   'a VM was killed at its second deadline',
   'a write landed after an outage of its storage',
   'held writes were let through',
+  "a dead VM's writes were let through",
   'a VM with held writes was claimed',
   'a host reset, to discard held writes',
   'a host reset, because its storage could not be blocked',
