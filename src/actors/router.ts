@@ -85,10 +85,6 @@ export class PeerLinks {
     this.#links.set(report.peer, report);
   }
 
-  protocolVersionOf(peer: string): number | undefined {
-    return this.#links.get(peer)?.protocolVersion;
-  }
-
   isUp(peer: string): boolean {
     return this.#links.has(peer);
   }

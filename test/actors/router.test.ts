@@ -79,7 +79,6 @@ test("a replica's message is sent while the link is up, and dropped while the li
     link,
     send: (envelope: unknown) => void sent.push(envelope),
     peerRestarted: false,
-    protocolVersion: 2,
     networkPath: () => null,
   } as const;
   router.tell(up);

@@ -352,14 +352,11 @@ export class Link {
     this.#dialler.resetBackoff();
     this.#reportQueue.forgetProblems();
     this.#handshakeFactory.recordPeerIncarnation(agreement);
-    const { peerRestarted, version: protocolVersion } = agreement;
+    const { peerRestarted } = agreement;
     const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted };
     const networkPath = (): NetworkPath | null => streams.path;
     const send = (envelope: dwcp.IEnvelope): void => this.#sendForActor(envelope, context.self);
-    this.#reportQueue.tell(
-      { type: 'linkUp', ...linkUpFields, protocolVersion, networkPath, send },
-      context,
-    );
+    this.#reportQueue.tell({ type: 'linkUp', ...linkUpFields, networkPath, send }, context);
     const earlyEnvelopes = session.earlyEnvelopes;
     session.earlyEnvelopes = [];
     for (const envelope of earlyEnvelopes) this.#reportEnvelope(session, envelope, context);

@@ -26,7 +26,6 @@ export type LinkReport =
       readonly send: SendEnvelope;
       /** True when the peer's process changed since the last link, so its volatile state is gone. */
       readonly peerRestarted: boolean;
-      readonly protocolVersion: number;
       /** The network that the bulk streams use now. */
       readonly networkPath: () => NetworkPath | null;
     }

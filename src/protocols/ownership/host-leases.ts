@@ -55,6 +55,10 @@ export class HostLeases {
     return this.covering(vm) !== null;
   }
 
+  vmsCoveredBy(lease: HostLease): readonly string[] {
+    return [...lease.epochByVm.keys()].filter((vm) => this.covering(vm) === lease);
+  }
+
   /** Returns null on success. A VM that the host no longer owns is left out. */
   renew({ host, sequence, expiryMs, vms }: RenewCommand): OwnershipRefusal | null {
     const lastSequence = this.#leaseByHost.get(host)?.sequence ?? 0;

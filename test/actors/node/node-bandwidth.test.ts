@@ -43,7 +43,6 @@ function wire(defaultBytesPerSec: number = 0): Wire {
       link,
       send: () => {},
       peerRestarted: false,
-      protocolVersion: 2,
       networkPath: () => null,
     });
     table.apply(peer);
@@ -154,7 +153,6 @@ test('a link that comes up for a pending migration is told the transfer size exa
     link,
     send: () => {},
     peerRestarted: false,
-    protocolVersion: 2,
     networkPath: () => null,
   });
   links.sendPendingTransferSize('b');

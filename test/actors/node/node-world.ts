@@ -123,7 +123,6 @@ export function connect(
       link,
       send,
       peerRestarted: true,
-      protocolVersion: 2,
       networkPath: () => null,
     });
   };

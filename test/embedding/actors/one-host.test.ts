@@ -140,7 +140,6 @@ test('messages to a remote actor wait for the link, and are then sent in order',
     send,
     bulk: null as never,
     peerRestarted: false,
-    protocolVersion: 2,
     networkPath: () => null,
   };
   for (const token of [1, 2, 3]) actor(counter, 'b').tell({ token });

@@ -39,9 +39,7 @@ export class LeaseExpiry {
     const { hostLeases } = this.#knowledge.log();
     return this.#leasesOfOthers()
       .filter((lease) => this.#remainingUs(lease) <= -sinceUs)
-      .flatMap((lease) =>
-        [...lease.epochByVm.keys()].filter((vm) => hostLeases.covering(vm) === lease),
-      );
+      .flatMap((lease) => hostLeases.vmsCoveredBy(lease));
   }
 
   /** The renewal whose expiry proves that the VM has stopped, or null. */

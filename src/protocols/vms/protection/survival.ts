@@ -6,6 +6,7 @@
 import type { GroupMember } from '../../../ports/group/group.ts';
 import type { VmSurvival } from '../../../ports/vms.ts';
 import { shell } from '../../../util/shell.ts';
+import { isQuorum } from '../../ownership/suspension.ts';
 import { canAnyFence } from '../fence-coverage.ts';
 import type { HostKnowledge } from '../procedure.ts';
 import { isStopping } from '../restart/wanted.ts';
@@ -113,8 +114,8 @@ class Hosts {
   readonly #live: readonly GroupMember[];
   readonly #canFenceByHost = new Map<string, boolean>();
   readonly #byName: ReadonlyMap<string, GroupMember>;
-  readonly #voterCount: number;
-  readonly #liveVoters: ReadonlySet<GroupMember>;
+  readonly #voters: readonly string[];
+  readonly #liveHosts: ReadonlySet<string>;
 
   constructor(members: readonly GroupMember[]) {
     const live = members.filter(
@@ -122,8 +123,8 @@ class Hosts {
     );
     this.#live = live;
     this.#byName = new Map(members.map((member) => [member.host, member]));
-    this.#voterCount = members.filter(({ vote }) => vote === 'yes').length;
-    this.#liveVoters = new Set(live.filter(({ vote }) => vote === 'yes'));
+    this.#voters = members.filter(({ vote }) => vote === 'yes').map(({ host }) => host);
+    this.#liveHosts = new Set(live.map(({ host }) => host));
   }
 
   get(host: string | undefined): GroupMember | undefined {
@@ -137,6 +138,6 @@ class Hosts {
   }
 
   haveQuorumWithout(owner: GroupMember): boolean {
-    return this.#liveVoters.size - Number(this.#liveVoters.has(owner)) > this.#voterCount / 2;
+    return isQuorum(this.#voters, (voter) => voter !== owner.host && this.#liveHosts.has(voter));
   }
 }

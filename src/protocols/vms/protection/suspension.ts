@@ -11,9 +11,7 @@ const RESUME_HINT = 'Resume it with: dwcp failover resume';
 /** The hosts whose lease still covers a VM, and which must therefore pause it without a quorum. */
 export function armedHostsOf({ hostLeases }: ReplicatedState): readonly string[] {
   return [...hostLeases.byHost]
-    .filter(([, lease]) =>
-      [...lease.epochByVm.keys()].some((vm) => hostLeases.covering(vm) === lease),
-    )
+    .filter(([, lease]) => hostLeases.vmsCoveredBy(lease).length > 0)
     .map(([host]) => host)
     .sort();
 }
