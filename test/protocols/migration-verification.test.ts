@@ -49,6 +49,19 @@ test("the source starts hashing memory only after the resumed VM's head start", 
   assert.equal(world.verification?.comparedPages, 64);
 });
 
+test('the destination waits for no more digests once the VM has stopped', () => {
+  const tamper: WorldOptions['tamper'] = (effect) =>
+    effect.type === 'setTimer' && effect.id === 'headStart' ? [] : [effect];
+  const world = new MigrationWorld({ verify: 'after', pageCount: 64, tamper });
+  while (world.advance(0));
+  const { destination } = world;
+  assert.ok(destination?.isBeingVerified);
+  const { owner: host, epoch } = world.log.settled ?? assert.fail('the VM has an owner');
+  world.insist('destination', { type: 'unregister', vm: 'vm', host, epoch });
+  while (world.advance(0));
+  assert.deepEqual([destination.phase, world.source.phase], ['finished', 'finished']);
+});
+
 test('the destination gives a head start only if a comparison follows', () => {
   const headStartUs = (options: Pick<WorldOptions, 'verify'>): number | undefined => {
     const world = new MigrationWorld({ ...options, pageCount: 64 });

@@ -34,7 +34,11 @@ import {
   retryPausedVmTakeover,
   retryProposal,
 } from './destination/commit.ts';
-import { onDigestBlock, onLocalDigestsRead } from './destination/comparison.ts';
+import {
+  endComparisonIfRunEnded,
+  onDigestBlock,
+  onLocalDigestsRead,
+} from './destination/comparison.ts';
 import {
   failBeforeCommit,
   onDiscardDone,
@@ -185,6 +189,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'proposed':
       return onCommitOrAbortApplied(state, input.outcome);
     case 'applied':
+      if (state.phase === 'committed') return endComparisonIfRunEnded(state, input.vm);
       return onOwnershipApplied(state, input.vm);
     case 'cancel': {
       state.isCancelled = true;

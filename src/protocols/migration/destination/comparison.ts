@@ -3,7 +3,8 @@
  */
 
 import type { Digests } from '../../../ports/memory.ts';
-import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import {
   checkDigestsComplete,
   forEachDifference,
@@ -106,6 +107,18 @@ export function onLocalDigestsRead(
   if (state.comparedPages === state.pageCount) return onComparisonEnded(state);
   if (state.phase === 'committed') restartComparisonTimeout(state);
   compareNextBlock(state);
+}
+
+/**
+ * A source that has lost its link may send no more digests. Waiting for them after the VM has
+ * stopped would only keep it from starting again.
+ */
+export function endComparisonIfRunEnded(state: DestinationState, vm: VmOwnership | null): void {
+  const hasRunEnded = vm === null || vm.epoch > state.epoch;
+  if (!hasRunEnded || state.isComparisonOver) return;
+  const what = `cannot verify that "${state.guestName}" arrived intact: it no longer runs on ${state.options.self}`;
+  const hint = 'Only the verification is missing. Check the VM with: dwcp vm list --all';
+  onDigestError(state, new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
 }
 
 function onDigestError(state: DestinationState, error: DwcpError): void {
