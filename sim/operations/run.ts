@@ -28,8 +28,6 @@ export class OperationsRun {
   /** Why the site cannot be expected to recover. */
   excuse: string | null = null;
   #phase: 'installing' | 'operating' | 'wrappingUp' | 'over' = 'installing';
-  /** How to end each task that is under way. */
-  readonly #tasks = new Set<() => void>();
   /** The operators whose task alters the cluster. */
   readonly #operatorsAlteringCluster = new Set<Operator>();
   #tasksBegun = 0;
@@ -63,14 +61,14 @@ export class OperationsRun {
     if (altersCluster) this.#operatorsAlteringCluster.add(op);
     const finish = (): void => {
       this.#operatorsAlteringCluster.delete(op);
-      if (this.#tasks.delete(end)) done(name);
+      if (site.scriptEndsAtHealing.delete(end)) done(name);
     };
     const stop = perform(site.world, run(op, subject), finish);
     const end = (): void => {
       stop();
       finish();
     };
-    this.#tasks.add(end);
+    site.scriptEndsAtHealing.add(end);
   }
 
   /** The first call, which follows the healing, begins the wrap-up. */
@@ -94,7 +92,7 @@ export class OperationsRun {
     this.#isHealed = true;
     site.isCalm = true;
     site.failingRecords.clear();
-    for (const end of [...this.#tasks]) end();
+    for (const end of [...site.scriptEndsAtHealing]) end();
     for (const machine of site.machines) machine.endOutageEarly();
     for (const host of site.world.hosts) storageOf(host).hangs.end();
     if (site.features.has('holds'))

@@ -5,7 +5,7 @@
  *
  * - A claim resumes the frozen copy of a diskless VM, and no host has learned that the VM ran at
  *   its destination.
- * - An operator pauses a VM after its migration has begun to pause it.
+ * - An operator pauses a VM after its migration, or its parking, has begun to pause it.
  */
 import type { MigrationPhase } from '../../../src/api/status.ts';
 import type { GuestStart } from '../../hypervisor/guest-log.ts';

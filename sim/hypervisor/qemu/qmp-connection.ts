@@ -36,6 +36,8 @@ export class QmpConnection implements MonitorClient {
   #phase: 'opening' | 'open' | 'closed' = 'opening';
   /** World time before which the agent reads nothing. */
   #stalledUntilUs = 0;
+  /** The last command asked for the run state, and the VM was running. */
+  #hasJustSeenItRun = false;
 
   constructor(guests: HostGuests, qemu: SimQemu, listener: ConnectionListener) {
     this.#guests = guests;
@@ -91,6 +93,7 @@ export class QmpConnection implements MonitorClient {
     request.timer = this.#timeOut(command, (error) => this.#finish(request, failed(error)));
     faults?.beforeCommand(this.#qemu, command);
     this.#qemu.monitor.submit(host.random('guests').between(...TO_QEMU_US), () => {
+      this.#takeOverUnseenPause(command);
       const outcome = this.#qemu.run(command, args);
       if (host.incarnation !== incarnation) return;
       const lateUs = faults?.answerDelayUs(command) ?? 0;
@@ -99,6 +102,16 @@ export class QmpConnection implements MonitorClient {
         if (host.incarnation === incarnation) this.#toAgent(() => this.#finish(request, outcome));
       });
     });
+  }
+
+  /**
+   * QMP has no "stop unless paused". An operator's pause between the agent's last look and its
+   * `stop` leaves the same events and the same state as the agent's own, and so counts as that.
+   */
+  #takeOverUnseenPause(command: string): void {
+    const history = this.#guests.world.log.vm(this.#qemu.vm);
+    if (command === 'stop' && this.#hasJustSeenItRun) history.isPausedByOperator = false;
+    this.#hasJustSeenItRun = command === 'query-status' && this.#qemu.runs;
   }
 
   #finish(request: Request, outcome: Outcome<unknown>): void {

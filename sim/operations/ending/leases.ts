@@ -122,8 +122,10 @@ export function* leaseDrill(op: Operator): Script {
 function isPossible(op: Operator, { name }: Drill): boolean {
   const { canBlock, graceMs } = protectionOf(op);
   if (name === 'switchReboot' || name === 'crashInSwitchReboot') return canBlock;
-  // The agent needs time to reconnect and to renew before the second deadline.
-  return name !== 'stalledAgent' || graceMs >= STALL_GRACE_MIN_MS;
+  if (name !== 'stalledAgent') return true;
+  // The agent needs time to reconnect and to renew before the second deadline, and before its host
+  // is fenced.
+  return graceMs >= STALL_GRACE_MIN_MS && !op.site.features.has('fencing');
 }
 
 /** An outage in which nobody takes over kills no VM, and so resets no host that has one. */

@@ -28,7 +28,9 @@ const CHANGES: readonly Change[] = [
     };
   },
   function* ruleIsAdded(op, { name: vm, rules }, [at]) {
-    const requires = { rack: [op.pick(['even', 'odd', 'none']) as string] };
+    // The rule only gets stricter, because the checker of rules knows only the catalog's.
+    const racks = [...(rules.requires['rack'] ?? ['even', 'odd']), 'none'];
+    const requires = { rack: [op.pick(racks) as string] };
     yield* op.run(at as SimHost, { type: 'setRules', vm, rules: { ...rules, requires } });
     return function* () {
       yield* op.run(at as SimHost, { type: 'setRules', vm, rules });

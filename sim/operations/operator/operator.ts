@@ -8,7 +8,7 @@ import type { LabelledStream } from '../../world/decisions.ts';
 import type { SimHost } from '../../world/world.ts';
 import { SECOND_US, type Site } from '../site/site.ts';
 import { type Call, type Command, type ResultOf, send } from './commands.ts';
-import { type Script, wait } from './script.ts';
+import { perform, type Script, wait } from './script.ts';
 
 const TYPING_US = 300;
 const AGENT_POLL_US = 200_000;
@@ -39,6 +39,13 @@ export class Operator {
     const { world } = this.site;
     const atUs = world.nowUs + this.drawUs(minSeconds, maxSeconds);
     yield* wait<void>((resume) => world.schedule(atUs, 'sleep', 'operator', null, () => resume()));
+  }
+
+  /** Runs a script beside this operator's own. It may outlive that, but not the time of the faults. */
+  meanwhile(script: Script): void {
+    const { world, scriptEndsAtHealing } = this.site;
+    const end = perform(world, script, () => scriptEndsAtHealing.delete(end));
+    scriptEndsAtHealing.add(end);
   }
 
   /** The hosts whose agent answers. */

@@ -79,6 +79,8 @@ export class Site {
   readonly failingBoots: Set<SimHost> = new Set();
   /** True while no faults are injected: before and after the fault phase. */
   isCalm = true;
+  /** How to end each task, and each script beside one, that is under way. */
+  readonly scriptEndsAtHealing: Set<() => void> = new Set();
   /** A quorum of the voters was reinstalled, or two hosts recovered separately, so there may be two clusters. */
   isBootstrappedTwice = false;
 

@@ -22,8 +22,11 @@ export function* powerFailure(op: Operator, { name: vm }: CatalogVm): Script {
 
 /** Every host stays off until its outage is ended. */
 export function* shutDownWithoutQuorum(op: Operator, host: SimHost): Script {
+  // An operator may have changed the length of the lease.
+  const lease = op.site.agents.node(host)?.log.machine.hostLeases.byHost.get(host.name);
+  const { leaseMs, graceMs } = protectionOf(op);
   cutPowerOfOthers(op, host, OFF_US);
-  yield* op.sleep((1.1 * protectionOf(op).leaseMs) / 1000);
+  yield* op.sleep((1.1 * (lease ? lease.expiryMs - graceMs : leaseMs)) / 1000);
   yield* shutDownHost(op, host, true, OFF_US);
 }
 

@@ -1,7 +1,7 @@
 /** Suspensions of failover among the faults: an operator's, and those of agents that stop. */
 import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
-import { perform, type Script } from '../operator/script.ts';
+import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import {
   awaitCommand,
@@ -16,13 +16,13 @@ type Circumstance = (op: Operator, vm: CatalogVm, owner: SimHost) => Script;
 
 const CIRCUMSTANCES: readonly Circumstance[] = [
   function* duringFailure(op, vm) {
-    perform(op.site.world, outlastLease(op, vm), () => {});
+    op.meanwhile(outlastLease(op, vm));
     yield* op.sleep(0, 2);
     yield* whileSuspended(op, op.sleep(0, protectionOf(op).expirySeconds));
   },
   // The owner hears of the suspension, but cannot commit the end of its lease.
   function* beforeOwnerDisarms(op, _, owner) {
-    perform(op.site.world, whileSuspended(op, op.sleep(0, 1), owner), () => {});
+    op.meanwhile(whileSuspended(op, op.sleep(0, 1), owner));
     yield* awaitCommand(op, 'decided', (__, { type }) => type === 'suspend');
     yield* op.sleep(0, 0.05);
     yield* whileCutOff(op, [owner], op.sleep(2 * protectionOf(op).expirySeconds));
@@ -52,7 +52,7 @@ export function* stopAgentsTogether(op: Operator): Script {
   if (!isWhole(op)) return;
   const seconds = op.drawUs(1, protectionOf(op).expirySeconds) / 1e6;
   for (const host of op.agents.filter(() => op.chance(70))) {
-    perform(op.site.world, stopAgentInOrder(op, host, seconds), () => {});
+    op.meanwhile(stopAgentInOrder(op, host, seconds));
     yield* op.sleep(0, 0.5);
   }
 }
