@@ -27,13 +27,13 @@ export function watchImageReports({ journal, world, copies, features, agents }: 
     (host, { command }) => command.type === 'ran' && waiting.delete(keyOf(host, command.vm)),
   );
   const poll = (copy: Copy, file: string, waitedUs: number): void => {
-    const { vm, simHost: host, isExecuting, isAlive } = copy.process;
+    const { vm, simHost: host, isExecuting, isAlive, isStalled } = copy.process;
     if (reported.has(file) || !isAlive) return;
     if (waitedUs > withinUs)
       return world.violate('host/reports-images', `${host.name} does not report ${file}`);
     const hasQuorum =
       agents.node(host)?.ownership.hasCaughtUp?.() === true && !waiting.has(keyOf(host, vm));
-    const couldReport = isExecuting && copies.isListed(copy) && hasQuorum;
+    const couldReport = isExecuting && !isStalled && copies.isListed(copy) && hasQuorum;
     host.after(POLL_US, 'look', () => poll(copy, file, couldReport ? waitedUs + POLL_US : 0));
   };
   journal.on('snapshot', (host, { vm, file }) => {
