@@ -193,6 +193,25 @@ const handlerCases: readonly EmbedderCase[] = [
     },
   },
   {
+    name: 'a handler that destroys its stream with an error after the last byte fails the writer',
+    run: async (cluster) => {
+      const faults = faultsOf(cluster.node('host-1'));
+      const refuse = (stream: Readable) => stream.destroy(new Error('cannot sync'));
+      const handlers: readonly ((stream: Readable) => unknown)[] = [
+        (stream) => text(stream).then(() => refuse(stream)),
+        (stream) => text(stream).then(() => refuse(stream) && gate().opened),
+        (stream) => stream.resume().on('end', () => refuse(stream)),
+      ];
+      for (const [index, handler] of handlers.entries()) {
+        cluster.node('host-1').streams.accept(`${index}`, ({ stream }) => handler(stream));
+        const writer = await cluster.node('host-0').streams.open('host-1', `${index}`);
+        const failure = { code: 'ERR_DWCP_HANDLER_FAILED', message: /after its end: cannot sync/ };
+        await assert.rejects(pipeline(content(100), writer), failure);
+      }
+      assert.deepEqual(faults, []);
+    },
+  },
+  {
     name: 'an exception in a stream handler fails the writer and is reported',
     run: async (cluster) => {
       const faults = faultsOf(cluster.node('host-1'));

@@ -1,6 +1,7 @@
 /**
  * The receiving end of a stream: a `Readable` over a pipe of the bulk link, and its handler. The
- * stream has succeeded once it has emitted 'end' and the handler has returned.
+ * stream has succeeded once it has emitted 'end' and the handler has returned without destroying it
+ * with an error.
  */
 import { Readable } from 'node:stream';
 import type { IncomingStream } from '../../../api.ts';
@@ -26,6 +27,8 @@ export class StreamReader {
   #finalSizeBytes: number | null = null;
   #hasHandlerReturned = false;
   #wasAbandonedAtLastCheck = false;
+  /** The first error that was passed to `destroy`. */
+  #destroyError: unknown = null;
   /** Why this side ended the stream. A handler that passes one on, even wrapped, has no bug. */
   readonly #ownAbortReasons = new Set<unknown>();
 
@@ -42,6 +45,12 @@ export class StreamReader {
         process.nextTick(() => this.#reportOutcomeIfDone());
       },
     });
+    // Node destroys a stream at its end, and ignores the error of any later `destroy`.
+    const destroy = this.#stream.destroy.bind(this.#stream);
+    this.#stream.destroy = (...args) => {
+      this.#destroyError ||= args[0];
+      return destroy(...args);
+    };
     catchStreamErrors(this.#stream, (thrown) => this.#onHandlerThrew(thrown));
   }
 
@@ -85,7 +94,8 @@ export class StreamReader {
     const listenerCount = stream.listenerCount('data') + stream.listenerCount('readable');
     const isUnread =
       this.#hasHandlerReturned && listenerCount === 0 && stream.readableFlowing !== true;
-    const isAbandoned = !stream.readableEnded && (stream.destroyed || isUnread);
+    const isAbandoned =
+      Boolean(this.#destroyError) || (!stream.readableEnded && (stream.destroyed || isUnread));
     if (isAbandoned && this.#wasAbandonedAtLastCheck) this.#failAsAbandoned();
     this.#wasAbandonedAtLastCheck = isAbandoned;
   }
@@ -115,16 +125,17 @@ export class StreamReader {
   /** A destroyed stream waits for its handler, whose exception says more than the destruction. */
   #reportOutcomeIfDone(): void {
     if (!this.#hasHandlerReturned || !this.#stream.destroyed) return;
-    if (!this.#stream.readableEnded) return this.#failAsAbandoned();
+    if (!this.#stream.readableEnded || this.#destroyError) return this.#failAsAbandoned();
     this.#dependencies.sendToCore({ type: 'succeeded', end: this.#dependencies.end });
   }
 
   #failAsAbandoned(): void {
-    const { destroyed, errored } = this.#stream;
+    const { destroyed, readableEnded } = this.#stream;
     const what = destroyed
-      ? 'destroyed it before its end'
+      ? `destroyed it ${readableEnded ? 'after' : 'before'} its end`
       : 'returned without reading it to its end';
-    this.#fail(this.#handlerFailure(errored ? `${what}: ${describeThrown(errored)}` : what));
+    const error = this.#destroyError;
+    this.#fail(this.#handlerFailure(error ? `${what}: ${describeThrown(error)}` : what));
   }
 
   #onHandlerThrew(cause: unknown): void {
