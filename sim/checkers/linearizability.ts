@@ -6,6 +6,7 @@
  * on the history's length.
  */
 import { DwcpError } from '../../src/util/errors.ts';
+import { formatValue } from '../../src/util/input/invalid.ts';
 import type { Model } from './models.ts';
 import { type Operation, type PlacedOperation, placeOperations } from './operation.ts';
 import { checkRegister, type OrderConflict } from './register-zones.ts';
@@ -37,7 +38,7 @@ export function checkLinearizability<S, I, O>(
 ): LinearizabilityResult {
   const partitions = new Map<string, Operation<I, O>[]>();
   for (const op of ops) {
-    checkOperation(op);
+    validateOperation(op);
     const key = model.partition?.(op.input) ?? '';
     const partition = partitions.get(key);
     if (partition === undefined) partitions.set(key, [op]);
@@ -63,12 +64,13 @@ export function checkLinearizability<S, I, O>(
   return { verdict: open.length > 0 ? 'unknown' : 'linearizable' };
 }
 
-function checkOperation(op: Operation): void {
+export function validateOperation(op: Operation): void {
   const { callUs, returnUs } = op;
-  if (Number.isFinite(callUs) && (returnUs === null || returnUs >= callUs)) return;
+  const isEndValid = returnUs === null || (typeof returnUs === 'number' && returnUs >= callUs);
+  if (Number.isFinite(callUs) && isEndValid) return;
   throw new DwcpError(
     'ERR_DWCP_USAGE',
-    `an operation returns at ${returnUs}, called at ${callUs}`,
+    `an operation returns at ${formatValue(returnUs)}, called at ${formatValue(callUs)}`,
     {
       hint: 'callUs is a number, and returnUs a later or equal one, or null for an unknown outcome.',
     },

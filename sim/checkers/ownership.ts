@@ -2,6 +2,9 @@
  * Checks that at most one instance of a VM runs and that epochs only grow, from intervals that the
  * guests record.
  */
+import { invalidValueError } from '../../src/util/input/invalid.ts';
+
+/** A time during which one copy of a VM ran. */
 export interface RunInterval {
   readonly vm: string;
   /** Names one running copy of the VM. */
@@ -23,10 +26,14 @@ export interface OwnershipResult {
   };
 }
 
-/** Checks that no two copies of a VM ran at once, and that no VM's epoch decreased. */
+/**
+ * Checks that no two copies of a VM ran at once, and that no VM's epoch decreased. Throws
+ * `ERR_DWCP_USAGE` for a malformed interval.
+ */
 export function checkOwnership(intervals: readonly RunInterval[]): OwnershipResult {
   const byVm = new Map<string, RunInterval[]>();
   for (const interval of intervals) {
+    validateInterval(interval);
     const others = byVm.get(interval.vm);
     if (others === undefined) byVm.set(interval.vm, [interval]);
     else others.push(interval);
@@ -37,6 +44,20 @@ export function checkOwnership(intervals: readonly RunInterval[]): OwnershipResu
     if (conflict !== null) return { verdict: 'violation', witness: conflict };
   }
   return { verdict: 'ok' };
+}
+
+/** Text would be compared letter by letter, and an interval that ends before it starts be skipped. */
+export function validateInterval({ vm, instance, host, epoch, fromUs, toUs }: RunInterval): void {
+  if (typeof vm !== 'string') throw invalidValueError('vm', vm, 'text');
+  for (const [field, name] of Object.entries({ instance, host })) {
+    if (typeof name !== 'string' && typeof name !== 'number')
+      throw invalidValueError(field, name, 'text or a number');
+  }
+  for (const [field, value] of Object.entries({ epoch, fromUs })) {
+    if (!Number.isFinite(value)) throw invalidValueError(field, value, 'a number');
+  }
+  if (toUs !== null && !(typeof toUs === 'number' && toUs >= fromUs))
+    throw invalidValueError('toUs', toUs, 'a number from fromUs on, or null while the VM runs');
 }
 
 type Counterexample = NonNullable<OwnershipResult['witness']>;

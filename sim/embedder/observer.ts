@@ -1,5 +1,6 @@
 /** Runs the test's own code beside the hosts: `setUp`, `operator` and `invariant`. */
 
+import { inspect } from 'node:util';
 import type { DwcpNode } from '../../src/api/node.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { validateInput } from '../../src/util/input/validate.ts';
@@ -194,8 +195,7 @@ export class Observer<Fakes> {
 
   #judge(answer: unknown): void {
     rejectLazyResult('invariant', answer);
-    if (answer === false)
-      this.#dependencies.world.violate('invariant', 'the invariant returned false');
-    else this.hasInvariantHeld = true;
+    if (answer === true || answer === undefined || answer === null) this.hasInvariantHeld = true;
+    else this.#dependencies.world.violate('invariant', `the invariant returned ${inspect(answer)}`);
   }
 }

@@ -53,8 +53,9 @@ export interface ClusterScenario<Fakes = void> {
    */
   readonly operator?: ((cluster: SimulatedCluster, fakes: Fakes) => unknown) | undefined;
   /**
-   * A safety rule, which fails the run by throwing or by returning false. It is checked after every
-   * step of the agents, also during the faults. An `async` one is checked ten times a second.
+   * A safety rule, which holds if it returns true, null or nothing. An exception or any other value,
+   * such as a text that says what is wrong, fails the run. It is checked after every step of the
+   * agents, also during the faults. An `async` one is checked ten times a second.
    */
   readonly invariant?: ((nodes: readonly DwcpNode[], fakes: Fakes) => unknown) | undefined;
   /**

@@ -55,10 +55,10 @@ test('the invariant callback detects a violation that lasts one millisecond', as
   }
 });
 
-test('an invariant fails the run if it returns a function, or a thenable that rejects', async () => {
+test('an invariant fails the run if it returns a text, an object, a function, or a thenable that rejects', async () => {
   // biome-ignore lint/suspicious/noThenProperty: query builders return such objects.
   const thenable = { then: (_: unknown, reject: (error: Error) => void) => reject(new Error()) };
-  for (const answer of [() => false, thenable]) {
+  for (const answer of ['two primaries', { ok: false }, () => false, thenable]) {
     assert.equal((await run({ invariant: () => answer })).violation?.checker, 'invariant');
   }
 });

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { checkOwnership, type RunInterval } from '../../../sim/checkers/ownership.ts';
+import { checkHistory } from '../../../sim/history-file.ts';
 
 const run = (
   host: string,
@@ -38,4 +39,25 @@ test('two running instances of one VM are a violation, however far apart they st
 test('an epoch that decreases, or that two hosts used, is a violation', () => {
   assert.equal(checkOwnership([run('a', 2, 0, 1), run('b', 1, 2, 3)]).verdict, 'violation');
   assert.equal(checkOwnership([run('a', 1, 0, 1), run('b', 1, 2, 3)]).verdict, 'violation');
+});
+
+test('a history that a checker would misread is refused with its line, and never passes', () => {
+  const interval = run('a', 1, 900, 2000);
+  const read = { client: 1, callUs: 1, returnUs: 2, input: { op: 'read' }, output: null };
+  const cases = [
+    ['ownership', { ...interval, fromUs: '900' }, /^h:1: fromUs cannot be "900"/],
+    ['ownership', { ...interval, toUs: '' }, /toUs cannot be ""/],
+    ['ownership', { ...interval, toUs: -1 }, /toUs cannot be -1/],
+    ['ownership', { ...interval, epoch: '10' }, /epoch cannot be "10"/],
+    ['ownership', { ...interval, vm: {} }, /vm cannot be/],
+    ['ownership', undefined, /^h is empty/],
+    ['register', { ...read, returnUs: '2' }, /returns at "2"/],
+    ['register', { ...read, output: undefined }, /output is missing/],
+    ['kv', read, /input.op cannot be "read"/],
+  ] as const;
+  for (const [checker, row, message] of cases) {
+    const text = JSON.stringify(row) ?? '';
+    assert.throws(() => checkHistory(checker, text, { file: 'h', maxMs: 1000 }), { message });
+  }
+  assert.throws(() => checkOwnership([run('a', 1, 5, 4)]), { code: 'ERR_DWCP_USAGE' });
 });
