@@ -94,7 +94,11 @@ export const vmCallCases: readonly EmbedderCase[] = [
       await b.vms.define('web', SPEC);
       await b.vms.start('web', { host: b.id });
       assert.equal((await a.checkMove('web', { to: c.id })).from, b.id);
-      await assert.rejects(a.migrate('web', { to: b.id }).done, /already on "host-1"/);
+      await assert.rejects(a.migrate('web', { to: b.id }).done, {
+        code: 'ERR_DWCP_GUEST_STATE',
+        message: /already on "host-1"/,
+        isRetryable: false,
+      });
       await assert.rejects(a.migrate('db', { to: b.id }).done, { code: 'ERR_DWCP_GUEST_UNKNOWN' });
 
       const held = a.migrate('web', { to: c.id, hold: true });

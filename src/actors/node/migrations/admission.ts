@@ -70,7 +70,7 @@ export class MigrationAdmission {
       );
     }
     if (to === this.#options.id) {
-      return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is already on "${to}"`, {
+      return new DwcpError('ERR_DWCP_GUEST_STATE', `"${guestName}" is already on "${to}"`, {
         hint: 'Name another host: dwcp host list',
       });
     }
