@@ -1,6 +1,6 @@
 /**
  * Passes committed, locally durable entries to the state machine, a bounded number of bytes at a
- * time. Snapshot indexes depend only on the log, so all replicas snapshot at the same points.
+ * time. A batch ends where a snapshot is due.
  */
 import { assert } from '../../util/assert.ts';
 import type { LogIndex } from './data.ts';
@@ -13,35 +13,28 @@ export function applyCommittedEntries(state: ReplicaState): void {
   const { log, limits } = state;
   if (state.partialSnapshot?.phase === 'installing') return;
   for (;;) {
-    const end = Math.min(state.commit, log.stableIndex, nextSnapshotIndex(state));
+    const end = Math.min(state.commit, log.stableIndex);
     const availableBytes = limits.applyingBytes - state.applyingBytes;
     if (state.lastApplyingIndex >= end || availableBytes <= 0) return;
-    const entries = log.slice(state.lastApplyingIndex + 1, end, availableBytes);
+    const ready = log.slice(state.lastApplyingIndex + 1, end, availableBytes);
+    const dueAt = ready.findIndex((entry) => state.snapshotSchedule.count(entry));
+    const entries = dueAt < 0 ? ready : ready.slice(0, dueAt + 1);
     let bytes = 0;
     for (const entry of entries) bytes += entryBytes(entry);
     state.lastApplyingIndex += entries.length;
     state.applyingBytes += bytes;
     state.applyingBatches.push({ index: state.lastApplyingIndex, bytes });
     state.emit({ type: 'apply', entries });
-    const snapshotInterval = limits.snapshotEveryEntries;
-    if (
-      snapshotInterval > 0 &&
-      state.lastApplyingIndex % snapshotInterval === 0 &&
-      state.pendingSnapshotIndex === null
-    ) {
-      state.pendingSnapshotIndex = state.lastApplyingIndex;
-      const term = log.termAt(state.lastApplyingIndex);
-      assert(term !== null, 'the entry passed to the state machine is in the log');
-      const configuration = state.configurations.at(state.lastApplyingIndex);
-      state.emit({ type: 'takeSnapshot', index: state.lastApplyingIndex, term, configuration });
-    }
+    if (dueAt >= 0 && state.pendingSnapshotIndex === null) requestSnapshot(state);
   }
 }
 
-function nextSnapshotIndex(state: ReplicaState): LogIndex {
-  const snapshotInterval = state.limits.snapshotEveryEntries;
-  if (snapshotInterval === 0) return Number.POSITIVE_INFINITY;
-  return (Math.floor(state.lastApplyingIndex / snapshotInterval) + 1) * snapshotInterval;
+function requestSnapshot(state: ReplicaState): void {
+  const index = state.lastApplyingIndex;
+  state.pendingSnapshotIndex = index;
+  const term = state.log.termAt(index);
+  assert(term !== null, 'the entry passed to the state machine is in the log');
+  state.emit({ type: 'takeSnapshot', index, term, configuration: state.configurations.at(index) });
 }
 
 export function onApplied(state: ReplicaState, index: LogIndex): void {

@@ -14,10 +14,14 @@ export interface RaftLimits {
   readonly applyingBytes: number;
   readonly waitingReads: number;
   readonly snapshotChunkBytes: number;
-  /** A snapshot is taken at every index that is a multiple of this. 0 disables snapshots. */
+  /** A snapshot is taken at every index that is a multiple of this. 0 disables all snapshots. */
   readonly snapshotEveryEntries: number;
+  /** A snapshot is also taken once the entries since the last one have this size. */
+  readonly snapshotEveryBytes: number;
   /** Entries kept below a snapshot, for followers that lag a little. */
   readonly keptTailEntries: number;
+  /** The most bytes that those entries may have. */
+  readonly keptTailBytes: number;
   /**
    * Above this size the log is compacted even if a follower that is receiving a snapshot needs it.
    */
@@ -53,7 +57,9 @@ export const DEFAULT_LIMITS: RaftLimits = {
   waitingReads: 4096,
   snapshotChunkBytes: 256 << 10,
   snapshotEveryEntries: 10_000,
+  snapshotEveryBytes: 32 << 20,
   keptTailEntries: 1_000,
+  keptTailBytes: 4 << 20,
   logBytes: 256 << 20,
 };
 
@@ -63,10 +69,12 @@ export const DEFAULT_TIMING: RaftTiming = {
   diskStallUs: 300_000,
 };
 
+const LIMITS_THAT_MAY_BE_ZERO = ['snapshotEveryEntries', 'keptTailEntries', 'keptTailBytes'];
+
 export function checkedLimits(overrides: Partial<RaftLimits> | undefined): RaftLimits {
   const limits = { ...DEFAULT_LIMITS, ...overrides };
   for (const [name, value] of Object.entries(limits)) {
-    const minimum = name === 'snapshotEveryEntries' || name === 'keptTailEntries' ? 0 : 1;
+    const minimum = LIMITS_THAT_MAY_BE_ZERO.includes(name) ? 0 : 1;
     assert(
       Number.isSafeInteger(value) && value >= minimum,
       `${name} is an integer of at least ${minimum}`,

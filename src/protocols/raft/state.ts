@@ -2,6 +2,7 @@
  * The state that all parts of a Raft replica share, and the helpers that collect a step's effects.
  * The write that each message must wait for is determined at the end of the step.
  */
+
 import type { RandomStream } from '../../ports/random.ts';
 import { assert } from '../../util/assert.ts';
 import { ConfigurationHistory } from './configuration/history.ts';
@@ -12,6 +13,7 @@ import { type LogPosition, RaftLog } from './log.ts';
 import { lostTailEndOf } from './lost-tail.ts';
 import { ReadQueue } from './reads/read-queue.ts';
 import type { FollowerProgress } from './replication/progress.ts';
+import { SnapshotSchedule } from './snapshots/schedule.ts';
 import type { Effect, RaftLimits, RaftOptions, RaftTiming, Restored, Role } from './types.ts';
 
 /**
@@ -98,6 +100,7 @@ export class ReplicaState {
   /** Older snapshots that a transfer or the state machine is still reading. */
   readonly pinnedSnapshots: Snapshot[] = [];
   pendingSnapshotIndex: LogIndex | null = null;
+  snapshotSchedule: SnapshotSchedule;
   partialSnapshot: PartialSnapshot | null;
 
   // State that only a follower uses.
@@ -169,6 +172,10 @@ export class ReplicaState {
     this.appliedIndex = restored.appliedIndex;
     this.lastApplyingIndex = restored.appliedIndex;
     this.snapshot = snapshot;
+    this.snapshotSchedule = new SnapshotSchedule(
+      this.limits,
+      restored.entries.filter(({ index }) => index > snapshot.index && index <= this.appliedIndex),
+    );
     const { lastIndex: index, lastTerm } = this.log;
     this.lostTailEnd = lostTailEndOf(restored, this.term, { index, term: lastTerm });
     const { partialSnapshot } = restored;

@@ -43,7 +43,9 @@ const SMALL: Partial<RaftLimits> = {
   waitingReads: 8,
   snapshotChunkBytes: 16,
   snapshotEveryEntries: 8,
+  snapshotEveryBytes: 600,
   keptTailEntries: 2,
+  keptTailBytes: 200,
   logBytes: 4000,
 };
 

@@ -43,6 +43,21 @@ function halfWay(network: Network, straggler: TestHost): void {
   assert.ok(network.run(SECOND, () => straggler.disk.receivedBytes >= 20));
 }
 
+test('large entries are compacted by their size, at the same index on every replica', () => {
+  const { network, leader } = withLeader({ limits: { snapshotEveryEntries: 1000 } });
+  for (let count = 0; count < 30; count += 1) {
+    network.propose(leader.id, new Uint8Array(150).fill(count));
+    network.run(20_000);
+  }
+  network.run(200_000);
+  for (const host of network.hosts.values()) {
+    const { firstIndex, lastIndex, snapshot } = statusOf(host);
+    assert.equal(snapshot.index, statusOf(leader).snapshot.index);
+    assert.ok(lastIndex - snapshot.index < 4, 'four entries exceed snapshotEveryBytes');
+    assert.equal(firstIndex, snapshot.index, 'only one entry fits into keptTailBytes');
+  }
+});
+
 test('replicas take snapshots at the same indices, with identical bytes', () => {
   const { network, leader } = withLeader();
   for (let count = 0; count < 30; count += 1) {

@@ -1,6 +1,7 @@
 /** Compacts the log once a snapshot is durable, keeping a tail for slightly lagging followers. */
 
-import type { Snapshot } from '../data.ts';
+import type { LogIndex, Snapshot } from '../data.ts';
+import { entryBytes } from '../entry-size.ts';
 import type { ReplicaState } from '../state.ts';
 import type { Input } from '../types.ts';
 import { replaceSnapshot } from './pins.ts';
@@ -46,7 +47,7 @@ function discardSupersededSnapshot(
  */
 export function compactLog(state: ReplicaState): void {
   const { log, limits, snapshot } = state;
-  let throughIndex = snapshot.index - limits.keptTailEntries;
+  let throughIndex = lastIndexBeforeTail(state);
   if (log.bytes <= limits.logBytes) {
     for (const { snapshotTransfer } of state.peers.values()) {
       if (snapshotTransfer !== null)
@@ -63,4 +64,14 @@ export function compactLog(state: ReplicaState): void {
     throughTerm,
     snapshotIndex: snapshot.index,
   });
+}
+
+function lastIndexBeforeTail({ log, limits, snapshot }: ReplicaState): LogIndex {
+  const lowest = Math.max(snapshot.index - limits.keptTailEntries, log.firstIndex - 1);
+  let tailBytes = 0;
+  for (let index = Math.min(snapshot.index, log.lastIndex); index > lowest; index -= 1) {
+    tailBytes += entryBytes(log.at(index));
+    if (tailBytes > limits.keptTailBytes) return index;
+  }
+  return lowest;
 }

@@ -11,6 +11,7 @@ import { advanceFollowerCommit } from '../replication/commit.ts';
 import { recordLeaderContact } from '../replication/follower.ts';
 import type { PartialSnapshot, ReplicaState } from '../state.ts';
 import { replaceSnapshot } from './pins.ts';
+import { SnapshotSchedule } from './schedule.ts';
 
 export function onSnapshotOffer(state: ReplicaState, message: SnapshotOffer): void {
   recordLeaderContact(state, message.from);
@@ -148,5 +149,6 @@ export function onSnapshotInstalled(state: ReplicaState, snapshot: Snapshot): vo
   clearLostTailIfCovered(state, snapshot);
   replaceSnapshot(state, snapshot);
   state.lastApplyingIndex = snapshot.index;
+  state.snapshotSchedule = new SnapshotSchedule(state.limits);
   state.emit({ type: 'restore', snapshot });
 }
