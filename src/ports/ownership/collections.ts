@@ -72,6 +72,8 @@ export interface BatchReceipt extends BatchId {
 export interface DocumentVersion {
   readonly revision: number;
   readonly text: string;
+  /** The position of a write that was not the last of its transaction. Only from data format 7 on. */
+  readonly at?: number;
 }
 
 /** `current` is null if the document was deleted, and the position `at` for a snapshot's net change. */

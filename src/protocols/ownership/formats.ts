@@ -50,6 +50,8 @@ export interface DataFormat {
   readonly hasSuspensions: boolean;
   /** The log knows each VM's epoch before its last, and so that no run came between the two. */
   readonly hasPreviousEpochs: boolean;
+  /** Each cluster counts the embedder's changes from its own origin, and a document keeps its position. */
+  readonly hasUniquePositions: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
@@ -74,6 +76,7 @@ export const FORMAT_2: DataFormat = {
   hasGuards: false,
   hasSuspensions: false,
   hasPreviousEpochs: false,
+  hasUniquePositions: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -128,6 +131,7 @@ export const FORMAT_7: DataFormat = {
   eventKinds: EVENT_KINDS,
   hasSuspensions: true,
   hasPreviousEpochs: true,
+  hasUniquePositions: true,
 };
 
 export const FORMATS: readonly DataFormat[] = [

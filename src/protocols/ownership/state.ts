@@ -69,13 +69,13 @@ export class ReplicatedState {
     this.attestations = new Attestations(this.hosts);
     this.documents = new Documents(this.hosts, this.eraVoting, () => this.format);
     const forcedRecoveryCount = (): number => recoveryRecordOf(this).formerIdentities.length;
-    this.leases = new Leases({ clusterId: () => this.upgrade.identity, forcedRecoveryCount });
-    this.collections = new Collections(
-      this.hosts,
-      this.eraVoting,
-      this.leases,
+    const cluster = {
+      clusterId: () => this.upgrade.identity,
+      format: () => this.format,
       forcedRecoveryCount,
-    );
+    };
+    this.leases = new Leases(cluster);
+    this.collections = new Collections(this.hosts, this.eraVoting, this.leases, cluster);
     this.upgrade = new FormatUpgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.lastBootOf(host)?.nonce ?? null]),
     );

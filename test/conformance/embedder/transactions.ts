@@ -54,7 +54,9 @@ export const transactionCases: readonly EmbedderCase[] = [
       const [here, there] = [counts(cluster, 'host-0'), counts(cluster, 'host-1')];
       await here.put('red/a', 1);
       await here.put('blue/a', 1);
-      await cluster.node('host-0').commit([here.write('red/b', 1), here.write('red/c', 1)]);
+      await here.put('red/b', 0);
+      const writes = ['red/b', 'red/c', 'blue/b'].map((name) => here.write(name, 1));
+      await cluster.node('host-0').commit(writes);
       const seen: string[] = [];
       const positions: number[] = [];
       there.watch({ prefix: 'red/' }).subscribe(({ name, value, at }) => {
@@ -72,11 +74,14 @@ export const transactionCases: readonly EmbedderCase[] = [
         );
       assert.deepEqual(await names(positions[2], 2), ['red/a', 'red/b']);
       assert.deepEqual(await names(positions[3], 1), ['red/b']);
-      assert.ok(
-        (await names(positions[1], 3)).includes('red/c'),
-        'the rest of a commit is not lost',
+      assert.deepEqual(await names(positions[1], 3), ['red/c', 'red/a', 'red/b']);
+      assert.deepEqual(await names(0, 2), ['red/a', 'red/b']);
+      assert.deepEqual(
+        positions,
+        [...new Set(positions)].sort((a, b) => a - b),
       );
-      await assert.rejects(watched(there, 1, { after: 1_000 }), { code: 'ERR_DWCP_COMPACTED' });
+      for (const after of [3, Number.MAX_SAFE_INTEGER])
+        await assert.rejects(watched(there, 1, { after }), { code: 'ERR_DWCP_COMPACTED' });
     },
   },
   {

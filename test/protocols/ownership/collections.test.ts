@@ -144,11 +144,11 @@ test('the history of changes is bounded, and never answers with a gap', () => {
   const history = new ChangeHistory(5);
   const last = 5 + HISTORY_LIMITS.changes + 1;
   for (let at = 6; at <= last; at += 1) history.add({ key: 'k', current: null, at });
-  assert.equal(history.after(5), null);
-  assert.equal(history.after(6)?.[0]?.at, 7);
-  assert.deepEqual([history.after(last), history.after(last + 1)], [[], null]);
+  assert.equal(history.after(5, 'k'), null);
+  assert.equal(history.after(6, 'k')?.[0]?.at, 7);
+  assert.deepEqual([history.after(last, 'k'), history.after(last + 1, 'k')], [[], null]);
   history.skipTo(last + 9);
-  assert.deepEqual([history.after(last), history.after(last + 9)], [null, []]);
+  assert.deepEqual([history.after(last, 'k'), history.after(last + 9, 'k')], [null, []]);
 });
 
 test('restoring a snapshot notifies listeners of only the changed documents, in log order', () => {

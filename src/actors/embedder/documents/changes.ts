@@ -18,7 +18,9 @@ export class DocumentChanges {
     this.history = new ChangeHistory(watched.lastRevision);
     const onChange = (key: string, current: DocumentVersion | null, at: number | null): void => {
       if (at !== null) {
-        this.#reach(at - 1);
+        const isFirst = this.history.position === 0 && at - 1 === watched.origin;
+        if (isFirst) this.history.beginAt(at - 1);
+        else this.#reach(at - 1);
         this.history.add({ key, current, at });
       }
       if (this.changes$.observed) defer(() => this.changes$.next({ key, current, at }));

@@ -78,7 +78,7 @@ export function noTransactionsError(hosts: readonly string[]): DwcpError {
 }
 
 export function compactedError(position: number): DwcpError {
-  const what = `the watch cannot go on, because this host does not have every change after ${position}`;
+  const what = `the watch cannot go on, because this host does not have every change after ${position}, or that position is another cluster's`;
   return new DwcpError('ERR_DWCP_COMPACTED', what, {
     hint: 'Forget what you have seen, and watch again without "after".',
   });

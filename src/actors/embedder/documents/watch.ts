@@ -26,7 +26,9 @@ export function watchKeys(
     };
     const begin = (): void => {
       const first =
-        after === undefined ? asChanges(collections(), keyPrefix) : changes.history.after(after);
+        after === undefined
+          ? asChanges(collections(), keyPrefix)
+          : changes.history.after(after, keyPrefix);
       if (first === null) throw compactedError(after ?? 0);
       position = collections().lastRevision;
       // Notices of the changes up to `position` may still be on their way.
@@ -56,16 +58,18 @@ export function watchKeys(
 }
 
 /**
- * The current documents, oldest first. A watch that resumes after any of them gets at least the rest.
- * The documents of a transaction share the position of its last change as their revision.
+ * The current documents, oldest first, each at the position of its write. So a watch that resumes
+ * after any of them gets the rest, and no older value of those that it has seen.
  */
 function asChanges({ byKey, lastRevision }: Collections, keyPrefix: string): readonly KeyChange[] {
   const documents = [...byKey].filter(([key]) => key.startsWith(keyPrefix));
+  let at = 0;
   return documents.map(([key, current], index) => {
-    const nextRevision = documents[index + 1]?.[1].revision;
-    const isWholeTransaction = nextRevision !== current.revision;
-    const beforeTransaction = Math.max(0, current.revision - COLLECTION_LIMITS.writesPerBatch);
-    const at = isWholeTransaction ? current.revision : beforeTransaction;
-    return { key, current, at: nextRevision === undefined ? lastRevision : at };
+    const next = documents[index + 1]?.[1];
+    if (next === undefined) at = lastRevision;
+    else if (next.revision !== current.revision) at = current.revision;
+    // A transaction from before format 7 has no positions, so a resumed watch gets all of it again.
+    else at = current.at ?? Math.max(at, current.revision - COLLECTION_LIMITS.writesPerBatch);
+    return { key, current, at };
   });
 }

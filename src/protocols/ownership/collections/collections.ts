@@ -21,6 +21,7 @@ import { utf8Length } from '../../../util/utf8.ts';
 import { type ByteReader, ByteWriter } from '../bytes.ts';
 import { DocumentDrafts } from '../drafts.ts';
 import type { EraVoting } from '../era-voting.ts';
+import type { DataFormat } from '../formats.ts';
 import type { HostTable } from '../hosts.ts';
 import {
   readLongKeyDraft,
@@ -29,7 +30,12 @@ import {
   writeLongKeyDraft,
   writeReceipt,
 } from './codec.ts';
-import type { Leases } from './leases.ts';
+import type { LeaseContext, Leases } from './leases.ts';
+import { originOf } from './origin.ts';
+
+export interface CollectionsContext extends LeaseContext {
+  readonly format: () => DataFormat;
+}
 
 export class Collections {
   /** Called for each change, in log order. A snapshot reports only its net changes. */
@@ -38,7 +44,7 @@ export class Collections {
   readonly #eraVoting: EraVoting;
   readonly #drafts: DocumentDrafts;
   readonly #leases: Leases;
-  readonly #forcedRecoveryCount: () => number;
+  readonly #cluster: CollectionsContext;
   /** In the order of their revisions. */
   #documentsByKey = new Map<string, DocumentVersion>();
   #lastReceiptByHost = new Map<string, BatchReceipt>();
@@ -47,10 +53,9 @@ export class Collections {
   #lastRevision = 0;
   #sizeBytes = 0;
 
-  /** `recoveryCount` counts the forced recoveries that this state has been through. */
-  constructor(hosts: HostTable, eraVoting: EraVoting, leases: Leases, recoveryCount: () => number) {
+  constructor(hosts: HostTable, eraVoting: EraVoting, leases: Leases, cluster: CollectionsContext) {
     this.#leases = leases;
-    this.#forcedRecoveryCount = recoveryCount;
+    this.#cluster = cluster;
     this.#hosts = hosts;
     this.#eraVoting = eraVoting;
     this.#drafts = new DocumentDrafts(hosts);
@@ -63,6 +68,14 @@ export class Collections {
   /** The position of the latest change. */
   get lastRevision(): number {
     return this.#lastRevision;
+  }
+
+  /** The position that precedes the first change, if that is made now. */
+  get origin(): number {
+    const { format, clusterId, forcedRecoveryCount } = this.#cluster;
+    if (format().hasUniquePositions) return originOf(clusterId() ?? '');
+    // Even before the first write, a log that a recovery replaced may have used revisions.
+    return forcedRecoveryCount() * RECOVERY_REVISION_GAP;
   }
 
   get byKey(): ReadonlyMap<string, DocumentVersion> {
@@ -164,15 +177,17 @@ export class Collections {
 
   /** Each change has a position of its own, and the last one is the revision of all. */
   #store(changes: readonly Pick<DocumentWrite, 'key' | 'text'>[]): void {
-    // Even before the first write, a log that a recovery replaced may have used revisions.
-    this.#lastRevision ||= this.#forcedRecoveryCount() * RECOVERY_REVISION_GAP;
+    this.#lastRevision ||= this.origin;
+    const { hasUniquePositions } = this.#cluster.format();
     const revision = this.#lastRevision + changes.length;
     for (const { key, text } of changes) {
       this.#lastRevision += 1;
-      const current = text === null ? null : { revision, text };
+      const at = this.#lastRevision;
+      const position = hasUniquePositions && at < revision && { at };
+      const current = text === null ? null : { revision, text, ...position };
       this.#documentsByKey.delete(key);
       if (current !== null) this.#documentsByKey.set(key, current);
-      this.onChange?.(key, current, this.#lastRevision);
+      this.onChange?.(key, current, at);
     }
   }
 
@@ -188,6 +203,10 @@ export class Collections {
       writeReceipt(writer.name(host), receipt),
     );
     writer.list(this.#drafts.all, (draft) => writeLongKeyDraft(writer, draft));
+    if (!this.#cluster.format().hasUniquePositions) return;
+    writer.list([...this.#documentsByKey.values()], ({ revision, at = revision }) =>
+      writer.byte(revision - at),
+    );
   }
 
   #encode(key: string, current: DocumentVersion): Uint8Array {
@@ -208,11 +227,21 @@ export class Collections {
     );
     this.#lastReceiptByHost = new Map(list(() => [reader.name(), readReceipt(reader)]));
     this.#drafts.all = list(() => readLongKeyDraft(reader));
+    if (!isSectionAbsent && this.#cluster.format().hasUniquePositions) this.#readPositions(reader);
     this.#sizeBytes = [...this.#documentsByKey].reduce(
       (sum, [key, { text }]) => sum + documentBytes(key, text),
       0,
     );
     this.reportChangesSince(before);
+  }
+
+  #readPositions(reader: ByteReader): void {
+    const distances = reader.list(() => reader.byte());
+    for (const [index, [key, current]] of [...this.#documentsByKey].entries()) {
+      const distance = distances[index] ?? 0;
+      if (distance > 0)
+        this.#documentsByKey.set(key, { ...current, at: current.revision - distance });
+    }
   }
 }
 

@@ -3,6 +3,7 @@
  * own, outside the replicated state. Changes have consecutive positions.
  */
 import type { DocumentVersion } from '../../../ports/ownership/collections.ts';
+import { ForgottenChanges } from './forgotten.ts';
 
 export interface KeyChange {
   readonly key: string;
@@ -17,9 +18,13 @@ export class ChangeHistory {
   readonly #changesByPosition = new Map<number, KeyChange>();
   #position: number;
   #characters = 0;
+  #forgotten: ForgottenChanges;
+  /** What the position 0, before any change, stands for. */
+  #origin = 0;
 
   constructor(position: number) {
     this.#position = position;
+    this.#forgotten = new ForgottenChanges(position);
   }
 
   /** That of the latest change. */
@@ -36,6 +41,7 @@ export class ChangeHistory {
       const oldest = this.#changesByPosition.get(this.#forgottenPosition + 1) as KeyChange;
       this.#changesByPosition.delete(oldest.at);
       this.#characters -= charactersOf(oldest);
+      this.#forgotten.add(oldest.key, oldest.at);
     }
   }
 
@@ -43,12 +49,22 @@ export class ChangeHistory {
     this.#position = position;
     this.#changesByPosition.clear();
     this.#characters = 0;
+    this.#forgotten = new ForgottenChanges(position);
   }
 
-  /** Null unless the history has every change after `position`. */
-  after(position: number): readonly KeyChange[] | null {
-    if (position < this.#forgottenPosition || position > this.#position) return null;
-    return [...this.#changesByPosition.values()].slice(position - this.#forgottenPosition);
+  /** The cluster's very first change follows `origin`. */
+  beginAt(origin: number): void {
+    this.skipTo(origin);
+    this.#origin = origin;
+  }
+
+  /** The changes after `position` of the keys that begin with `keyPrefix`. Null if one may be missing. */
+  after(position: number, keyPrefix: string): readonly KeyChange[] | null {
+    const from = position || this.#origin;
+    if (from < this.#forgotten.latestOf(keyPrefix) || from > this.#position) return null;
+    return [...this.#changesByPosition.values()].filter(
+      ({ key, at }) => at > from && key.startsWith(keyPrefix),
+    );
   }
 
   get #forgottenPosition(): number {
