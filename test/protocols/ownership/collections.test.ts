@@ -30,11 +30,18 @@ function batch(host: string, ...writes: DocumentWrite[]): BatchCommand {
   return { type: 'batch', host, bootCount: 1, sequence: lastSequence, writes };
 }
 
-/** Each write's verdict and revision, or null if the batch has no receipt. */
+/** A revision as counted from the cluster's origin. */
+function counted(machine: OwnershipMachine, revision: number | null | undefined) {
+  return revision && revision - machine.collections.origin;
+}
+
+/** Each write's verdict and counted revision, or null if the batch has no receipt. */
 function run(machine: OwnershipMachine, command: BatchCommand): string[] | null {
   machine.execute(encodeCommand(command));
   const results = machine.collections.resultsOf(command.host, command);
-  return results?.map(({ verdict, revision }) => `${verdict} ${revision}`) ?? null;
+  return (
+    results?.map(({ verdict, revision }) => `${verdict} ${counted(machine, revision)}`) ?? null
+  );
 }
 
 function copyOf(machine: OwnershipMachine): OwnershipMachine {
@@ -87,6 +94,7 @@ test('a forced recovery invalidates every revision that the lost log may have us
   const { machine } = new LoggedVm();
   const unused = copyOf(machine);
   run(machine, batch('a', put('k', '1')));
+  const { origin, lastRevision } = machine.collections;
   for (const each of [machine, unused]) {
     applyForcedRecovery(each, [], {
       identity: 'cd'.repeat(16),
@@ -95,16 +103,19 @@ test('a forced recovery invalidates every revision that the lost log may have us
       markUnconfirmed: () => null,
     });
   }
-  assert.deepEqual(run(copyOf(machine), batch('a', put('k', '2', 1))), [`conflict ${2 ** 32 + 2}`]);
-  assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), [`written ${2 ** 32 + 1}`]);
+  assert.match(`${run(copyOf(machine), batch('a', put('k', '2', lastRevision)))}`, /^conflict/);
+  assert.equal(machine.collections.lastRevision, lastRevision + 2 ** 32 + 1);
+  assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), ['written 1']);
+  assert.ok(Math.abs(unused.collections.origin - origin) > 2 ** 32);
 });
 
 const joined = (write: DocumentWrite): DocumentWrite => ({ ...write, joinsPrevious: true });
 
 test('joined writes take effect together under one revision, or not at all', () => {
   const { machine } = new LoggedVm();
-  const positions: (number | null)[] = [];
-  machine.collections.onChange = (_key, _now, at) => positions.push(at);
+  const { origin } = machine.collections;
+  const positions: unknown[] = [];
+  machine.collections.onChange = (_key, _now, at) => positions.push(counted(machine, at));
   const first = batch(
     'a',
     put('x', '1'),
@@ -113,9 +124,15 @@ test('joined writes take effect together under one revision, or not at all', () 
     put('z', '1'),
   );
   assert.deepEqual(run(machine, first), ['written 2', 'written 0', 'written 2', 'written 3']);
-  const stale = batch('a', put('x', null, 2), joined(put('y', '2', 1)), put('z', '2'));
+  const stale = batch(
+    'a',
+    put('x', null, origin + 2),
+    joined(put('y', '2', origin + 1)),
+    put('z', '2'),
+  );
   assert.deepEqual(run(machine, stale), ['conflict 2', 'conflict 2', 'written 4']);
   assert.deepEqual(positions, [1, 2, 3, 4]);
+  assert.equal(copyOf(machine).collections.byKey.get('x')?.at, origin + 1);
 
   const large = 'x'.repeat(COLLECTION_LIMITS.textBytes);
   for (let count = 0; count < 62; count += 1) run(machine, batch('a', put(`${count}`, large)));
@@ -156,7 +173,8 @@ test('restoring a snapshot notifies listeners of only the changed documents, in 
   run(machine, batch('a', put('same', '1'), put('again', '1'), put('gone', '1')));
   const behind = copyOf(machine);
   const changes: string[] = [];
-  behind.collections.onChange = (key, now) => changes.push(`${key} ${now?.revision}`);
+  behind.collections.onChange = (key, now) =>
+    changes.push(`${key} ${counted(behind, now?.revision)}`);
   run(
     machine,
     batch('a', put('again', null), put('new', '1'), put('again', '1'), put('gone', null)),
