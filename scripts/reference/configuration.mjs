@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { parseAgentConfig } from '../../dist/src/agent/config.js';
 import { leafPaths } from '../../dist/src/agent/config-document.js';
 import { agentConfigSchema } from '../../dist/src/agent/config-schema.js';
+import { formatSetting } from '../../dist/src/protocols/settings/format.js';
 import { SETTINGS } from '../../dist/src/protocols/settings/table.js';
 import { PARSE_OPTIONS } from '../../dist/src/util/input/validate.js';
 
@@ -184,9 +185,11 @@ export function configurationPage() {
   ];
 }
 
-function describeSetting([key, { schema, default: value, help, hostOption }]) {
+function describeSetting([key, { schema, floor, default: value, help, hostOption }]) {
   const range = rangeIn(schema.safeParse(-1, PARSE_OPTIONS).error.issues[0].message);
-  const notes = [`\`${value}\``, range, hostOption === null && 'no host may override it'];
+  const least =
+    floor && `set ${floor.allowsZero ? '0, or ' : ''}at least ${formatSetting(key, floor.value)}`;
+  const notes = [`\`${value}\``, range, least, hostOption === null && 'no host may override it'];
   return `- \`${key}\` (${notes.filter(Boolean).join('; ')}): ${help}`;
 }
 

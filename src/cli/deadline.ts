@@ -1,7 +1,8 @@
 /** Parses and formats deadlines and durations. */
-import { DwcpError } from '../util/errors.ts';
 
-const DURATION_PATTERN = /^(?:(\d+(?:\.\d+)?)h)?(?:(\d+(?:\.\d+)?)m(?:in)?)?(?:(\d+(?:\.\d+)?)s)?$/;
+import { DwcpError } from '../util/errors.ts';
+import { parseDurationMs } from '../util/units.ts';
+
 const TIME_OF_DAY_PATTERN = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/;
 const DATE_TIME_PATTERN = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
 
@@ -25,11 +26,11 @@ export function parseCutoverEpochMs(text: string, now: Date = new Date()): numbe
 }
 
 function parseDeadlineEpochMs(text: string, now: Date): number {
-  const timeOfDay = TIME_OF_DAY_PATTERN.exec(text);
-  const parts = (timeOfDay ?? DURATION_PATTERN.exec(text.replaceAll(' ', '')))?.slice(1);
+  const durationMs = parseDurationMs(text);
+  if (durationMs !== null) return now.getTime() + durationMs;
+  const parts = TIME_OF_DAY_PATTERN.exec(text)?.slice(1);
   if (parts === undefined) return DATE_TIME_PATTERN.test(text) ? Date.parse(text) : Number.NaN;
   const [hours = 0, minutes = 0, seconds = 0] = parts.map((part) => Number(part ?? 0));
-  if (timeOfDay === null) return now.getTime() + ((hours * 60 + minutes) * 60 + seconds) * 1000;
   const deadlineDate = new Date(now);
   deadlineDate.setHours(hours, minutes, seconds, 0);
   return deadlineDate > now

@@ -1,5 +1,7 @@
 /** `dwcp config get`, `set` and `unset`. */
-import type { Setting, SettingValue } from '../ports/settings.ts';
+
+import type { Setting } from '../ports/settings.ts';
+import { formatSetting } from '../protocols/settings/format.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { formatTable, printResult } from './output.ts';
 
@@ -16,7 +18,7 @@ export async function getSettings(
   const settings: readonly Setting[] = JSON.parse(json);
   const rows = settings.map(({ key, value, source }) => [
     key,
-    formatSetting(value),
+    formatSetting(key, value),
     source === 'host' ? "this host's file" : source,
   ]);
   const lines = [formatTable(['SETTING', 'VALUE', 'FROM'], rows), ...describeOverrides(settings)];
@@ -35,22 +37,20 @@ export async function changeSetting(
       : client.call('setSetting', { key, value }),
   );
   const setting: Setting = JSON.parse(json);
-  const text = `${key} is ${formatSetting(setting.clusterValue)} in the cluster${value === null ? ', the default' : ''}`;
+  const text = `${key} is ${formatSetting(key, setting.clusterValue)} in the cluster${value === null ? ', the default' : ''}`;
   printResult(options, setting, [text, ...describeOverrides([setting])].join('\n'));
 }
 
 export function describeOverrides(settings: readonly Setting[]): readonly string[] {
   return settings.flatMap(({ key, clusterValue, overrides }) => {
-    const all = Object.entries(overrides).map(([host, value]) => `${host} (${value})`);
+    const all = Object.entries(overrides).map(
+      ([host, value]) => `${host} (${formatSetting(key, value)})`,
+    );
     if (all.length === 0) return [];
     const hosts = [
       ...all.slice(0, HOSTS_SHOWN_MAX),
       ...(all.length > HOSTS_SHOWN_MAX ? ['...'] : []),
     ];
-    return `${key} (${clusterValue}) is overridden in the file of ${hosts.join(', ')}`;
+    return `${key} (${formatSetting(key, clusterValue)}) is overridden in the file of ${hosts.join(', ')}`;
   });
-}
-
-function formatSetting(value: SettingValue): string {
-  return value === '' ? 'empty' : String(value);
 }

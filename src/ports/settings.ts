@@ -5,7 +5,8 @@ export interface Settings {
   /** Every setting, according to the log entries that this host has applied. */
   list(): readonly Setting[];
   /**
-   * Changes a setting on every host that does not override it; null restores the default. Rejects
+   * Changes a setting on every host that does not override it; null restores the default. A time
+   * or a rate may be text with a unit, such as `2min` or `100MiB/s`. Rejects
    * with `ERR_DWCP_USAGE` for a bad key or value, and with `ERR_DWCP_UNSUPPORTED` before data
    * format 6. Under `pbft` it rejects with `ERR_DWCP_CONSENT` until enough voters have set the same value.
    */

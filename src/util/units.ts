@@ -1,4 +1,4 @@
-/** Sizes and rates as people write them: `1GiB`, `256KiB`, `100MiB/s`, `1.5Gbit/s`. */
+/** Sizes, rates and durations as people write them: `1GiB`, `100MiB/s`, `1.5Gbit/s`, `2min`. */
 import { DwcpError } from './errors.ts';
 
 const BYTE_UNITS: ReadonlyMap<string, number> = new Map([
@@ -62,4 +62,32 @@ export function formatDuration(ms: number): string {
 /** Such as "1 VM" and "2 VMs". */
 export function formatCount(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** From the largest unit to the smallest, which is also the order in which they are written. */
+const DURATION_UNITS = [
+  { name: 'd', pattern: 'd', ms: 86_400_000 },
+  { name: 'h', pattern: 'h', ms: 3_600_000 },
+  { name: 'min', pattern: 'm(?:in)?', ms: 60_000 },
+  { name: 's', pattern: 's', ms: 1000 },
+  { name: 'ms', pattern: 'ms', ms: 1 },
+] as const;
+
+const DURATION_PATTERN = new RegExp(
+  `^(?=.)${DURATION_UNITS.map(({ pattern }) => String.raw`(?:(\d+(?:\.\d+)?)${pattern})?`).join('')}$`,
+);
+
+/** Parses a duration with its units, such as `500ms`, `90s` or `1h30min`. Null for any other text. */
+export function parseDurationMs(text: string): number | null {
+  const counts = DURATION_PATTERN.exec(text.replaceAll(' ', ''))?.slice(1);
+  if (counts === undefined) return null;
+  return Math.round(
+    DURATION_UNITS.reduce((sum, { ms }, at) => sum + ms * Number(counts[at] ?? 0), 0),
+  );
+}
+
+/** Does not round, so `parseDurationMs` gives the same value back. */
+export function formatExactDuration(durationMs: number): string {
+  const unit = DURATION_UNITS.find(({ ms }) => durationMs >= ms && durationMs % ms === 0);
+  return unit === undefined ? `${durationMs} ms` : `${durationMs / unit.ms} ${unit.name}`;
 }

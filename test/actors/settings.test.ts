@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AgentOptions } from '../../sim/agents/agent-options.ts';
 import { validateSettingKey } from '../../src/actors/settings/keys.ts';
-import { overridesIn } from '../../src/actors/settings/settings.ts';
+import { overridesIn, validateSetting } from '../../src/actors/settings/settings.ts';
 import type { Backup, RestoreReport } from '../../src/ports/recovery.ts';
 import type { SettingValue } from '../../src/ports/settings.ts';
 import {
@@ -49,6 +49,32 @@ class Cluster extends Group {
       .find((each) => each.key === key);
   }
 }
+
+test('a setting takes units, and refuses a number that was meant in another unit', () => {
+  for (const [key, text, value] of [
+    ['failover.leaseMs', '2min', 120_000],
+    ['fencing.afterMs', '1 min 30 s', 90_000],
+    ['fencing.timeoutMs', '1500ms', 1500],
+    ['fencing.monitorMs', '0', 0],
+    ['migrations.maxBandwidth', '1MiB/s', 2 ** 20],
+  ] as const)
+    assert.equal(validateSetting(key, text), value);
+  for (const [key, text, message] of [
+    ['fencing.afterMs', '300', /is only 300 ms, but should be at least 5 s$/],
+    ['fencing.afterMs', '0', /is only 0 ms/],
+    ['fencing.afterMs', '2 weeks', /cannot be "2 weeks"/],
+    ['fencing.monitorMs', '3600', /is only 3600 ms/],
+    ['migrations.maxBandwidth', '100', /is only 100 B\/s/],
+  ] as const)
+    assert.throws(() => validateSetting(key, text), { code: 'ERR_DWCP_USAGE', message });
+});
+
+test('a stored value that can no longer be set still applies, with a warning', () => {
+  const cluster = new Cluster({}, ['a']);
+  assert.equal(cluster.set('a', 'fencing.afterMs', 300), 'done');
+  cluster.awaits(['a'], 'fencing.afterMs', 300);
+  assert.match(cluster.node('a').settings.warnings().join(), /afterMs is only 300 ms/);
+});
 
 test('every default is valid, and every option of a host overrides its own setting', () => {
   assert.deepEqual(

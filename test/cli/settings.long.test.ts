@@ -26,14 +26,14 @@ test('settings are changed on one host, shown on another, and survive a recovery
   await says(
     'c',
     'status',
-    /only some hosts know how to fence.*\nfencing\.afterMs \(120000\) is overridden in the file of b \(30000\)/s,
+    /only some hosts know how to fence.*\nfencing\.afterMs \(2 min\) is overridden in the file of b \(30 s\)/s,
   );
   await prints(
     'c',
-    'config set fencing.afterMs 60000',
-    /^0 .* is 60000 in the cluster\n.* b \(30000\)/,
+    'config set fencing.afterMs 60s',
+    /^0 .* is 1 min in the cluster\n.* b \(30 s\)/,
   );
-  await prints('a', 'config set migrations.maxBandwidth 1MiB/s', /^0 .* is 1048576 /);
+  await prints('a', 'config set migrations.maxBandwidth 1MiB/s', /^0 .* is 1\.0 MiB\/s /);
   await prints('a', 'config set shutdown.vms migrate', /^0 /);
   await prints('a', 'config unset shutdown.vms', /^0 .* is stop in the cluster, the default/);
   await prints('a', 'config set failover.leaseMs 5', /^2 .*from 2000 to 600000/s);
@@ -43,7 +43,7 @@ test('settings are changed on one host, shown on another, and survive a recovery
   await prints(
     'b',
     'config get',
-    /afterMs +30000 +this host's file.*vms +stop +default.*1048576 +cluster/s,
+    /afterMs +30 s +this host's file.*vms +stop +default.*1\.0 MiB\/s +cluster/s,
   );
 
   await Promise.all(['a', 'b', 'c'].map(cluster.crash));

@@ -5,6 +5,7 @@ import { FORMAT_6 } from '../../protocols/ownership/formats.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import {
   DEFAULT_SETTINGS,
+  implausibilityOf,
   SETTING_KEYS,
   SETTINGS,
   type SettingKey,
@@ -106,10 +107,14 @@ export class ClusterSettings {
   /** A key that this release does not know may be a later one's, so it gets no warning. */
   warnings(): readonly string[] {
     const { stored } = this.#resolve();
-    return SETTING_KEYS.filter((key) => this.#shelf.document(key) && !(key in stored)).map(
-      (key) =>
-        `the cluster's value of ${key} is not valid, so the default applies; set it again, or run: ${shell`dwcp config unset ${key}`}`,
-    );
+    return SETTING_KEYS.filter((key) => this.#shelf.document(key)).flatMap((key) => {
+      const value = stored[key];
+      const problem =
+        value === undefined
+          ? `the cluster's value of ${key} is not valid, so the default applies`
+          : implausibilityOf(key, value);
+      return problem ? `${problem}; set it again, or run: ${shell`dwcp config unset ${key}`}` : [];
+    });
   }
 
   /** `value` must be valid. */
@@ -133,8 +138,7 @@ export class ClusterSettings {
       set: (name, value) =>
         calls.begin((done) => {
           const key = validateSettingKey(name);
-          const schema: z.ZodType<SettingValue> = SETTINGS[key].schema;
-          this.set(key, value === null ? null : validateInput(schema, key, value), done);
+          this.set(key, value === null ? null : validateSetting(key, value), done);
         }),
     };
   }
@@ -152,6 +156,16 @@ export class ClusterSettings {
     this.#resolvedByDocuments.set(documents, resolved);
     return resolved;
   }
+}
+
+/** Checks a value that an operator or a program wants to set, and returns it in the setting's unit. */
+export function validateSetting(key: SettingKey, submitted: unknown): SettingValue {
+  const value = validateInput<SettingValue>(SETTINGS[key].schema, key, submitted);
+  const problem = implausibilityOf(key, value);
+  if (problem === null) return value;
+  throw new DwcpError('ERR_DWCP_USAGE', problem, {
+    hint: 'Write the value with its unit, as in 300s or 100MiB/s. A bare number means milliseconds, or bytes per second.',
+  });
 }
 
 /** The settings that the options of `startNode` override. */

@@ -23,7 +23,7 @@ export function addConfigCommands(program: Command): void {
   addSettingsCommand(
     'set <key> <value>',
     'change a setting for the whole cluster, without a restart',
-    'set fencing.afterMs 60000',
+    'set fencing.afterMs 90s',
   ).action(changeSetting);
   addSettingsCommand(
     'unset <key>',

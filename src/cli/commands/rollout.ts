@@ -1,6 +1,7 @@
 /**
  * `dwcp rollout`: enables a feature flag host by host, and rolls it back if migrations get worse.
  */
+
 import { Argument, type Command, InvalidArgumentError } from 'commander';
 import {
   FEATURE_FLAGS,
@@ -10,6 +11,7 @@ import {
   type RolloutOrder,
 } from '../../ports/rollout.ts';
 import { shell } from '../../util/shell.ts';
+import { parseDurationMs } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -20,7 +22,6 @@ const SUBCOMMAND_HELP = {
   abort: 'turn the flag off for new migrations',
   clear: "delete a finished rollout, so that each host's flags file applies again",
 } as const;
-const MS_PER_UNIT: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 };
 
 interface StartOptions extends ConnectionOptions {
   readonly steps?: readonly number[];
@@ -43,7 +44,7 @@ export function addRolloutCommands(program: Command): void {
     .option('--steps <list>', 'percentages of hosts (default: 10,50,100)', (list) =>
       list.split(',').map(parseWholeNumber),
     )
-    .option('--soak <time>', 'how long each step is observed (default: 1h)', parseDurationMs)
+    .option('--soak <time>', 'how long each step is observed (default: 1h)', parseDuration)
     .option(
       '--min-moves <n>',
       'migrations needed both with and without the flag (default: 20)',
@@ -103,8 +104,8 @@ function parseWholeNumber(text: string): number {
   throw new InvalidArgumentError('Use whole numbers.');
 }
 
-function parseDurationMs(text: string): number {
-  const unitMs = MS_PER_UNIT[/^\d+(?:\.\d+)?([smhd])$/.exec(text)?.[1] ?? ''];
-  if (unitMs !== undefined) return Math.round(Number.parseFloat(text) * unitMs);
+function parseDuration(text: string): number {
+  const ms = parseDurationMs(text);
+  if (ms !== null) return ms;
   throw new InvalidArgumentError('Use a duration such as 90s, 30m, 2h or 1d.');
 }

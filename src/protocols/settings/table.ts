@@ -7,11 +7,24 @@ import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import type { SettingValue } from '../../ports/settings.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { NO_FENCING } from '../../ports/vms.ts';
-import { bandwidth, flag, integerInRange, keyword, subnetOrOff } from '../../util/input/schemas.ts';
+import {
+  bandwidth,
+  durationMs,
+  flag,
+  integerInRange,
+  keyword,
+  subnetOrOff,
+} from '../../util/input/schemas.ts';
 import { RESUME_GRACE_MS_MAX } from '../migration/types.ts';
+import { formatSetting } from './format.ts';
 
 interface SettingRow<T extends SettingValue> {
   readonly schema: z.ZodType<T>;
+  /**
+   * A lower value was surely meant in another unit, so nobody can set it. One that is stored already,
+   * or in a host's file, still applies: the default in its place would be a surprise too.
+   */
+  readonly floor?: { readonly value: number; readonly allowsZero: boolean };
   readonly default: NoInfer<T>;
   readonly help: string;
   /**
@@ -35,7 +48,7 @@ const directoryList = z
     `up to ${SHARED_DIRECTORIES_MAX} full paths with commas between them, such as /srv/nfs,/dev/san`,
   )
   .overwrite((text) =>
-    [...new Set(splitDirectories(text).map((each) => each.replace(/(?<=.)\/+$/, '')))].join(),
+    [...new Set(splitDirectories(text).map((each) => each.replace(/(?<=[^/])\/+$/, '')))].join(),
   )
   .refine((text) => {
     const paths = splitDirectories(text);
@@ -46,7 +59,7 @@ const directoryList = z
 
 export const SETTINGS = {
   'failover.leaseMs': row({
-    schema: integerInRange({ min: 2_000, max: 600_000 }),
+    schema: durationMs({ min: 2_000, max: 600_000 }),
     default: 20_000,
     help: "How long a host's protected VMs may run without renewing their lease. At least five times group.electionMs, which also raises the default.",
     hostOption: null,
@@ -58,25 +71,29 @@ export const SETTINGS = {
     hostOption: null,
   }),
   'fencing.afterMs': row({
-    schema: integerInRange({ min: 0, max: DAY_MS }),
+    schema: durationMs({ min: 0, max: DAY_MS }),
+    floor: { value: 5_000, allowsZero: false },
     default: NO_FENCING.afterMs,
     help: 'Fence a host whose agent is unreachable for this long, even if its VMs still run. Also the delay after a failed attempt.',
     hostOption: 'fencing.afterMs',
   }),
   'fencing.timeoutMs': row({
-    schema: integerInRange({ min: 1, max: HOUR_MS }),
+    schema: durationMs({ min: 1, max: HOUR_MS }),
+    floor: { value: 1_000, allowsZero: false },
     default: NO_FENCING.timeoutMs,
     help: 'The time limit of a fence agent or the fencing command, after which it is killed and counts as failed.',
     hostOption: 'fencing.timeoutMs',
   }),
   'fencing.shutdownMs': row({
-    schema: integerInRange({ min: 0, max: DAY_MS }),
+    schema: durationMs({ min: 0, max: DAY_MS }),
+    floor: { value: 5_000, allowsZero: true },
     default: NO_FENCING.shutdownMs,
     help: 'How long fencing waits for a host after it last announced a shutdown or reboot.',
     hostOption: 'fencing.shutdownMs',
   }),
   'fencing.monitorMs': row({
-    schema: integerInRange({ min: 0, max: DAY_MS }),
+    schema: durationMs({ min: 0, max: DAY_MS }),
+    floor: { value: 5_000, allowsZero: true },
     default: NO_FENCING.monitorMs,
     help: 'How often each fence agent is tested. With 0, only when its host comes up, or while it fails or is distrusted.',
     hostOption: 'fencing.monitorMs',
@@ -88,7 +105,7 @@ export const SETTINGS = {
     hostOption: 'shutdown.vms',
   }),
   'shutdown.timeoutMs': row({
-    schema: integerInRange({ min: 1_000, max: HOUR_MS }),
+    schema: durationMs({ min: 1_000, max: HOUR_MS }),
     default: DEFAULT_SHUTDOWN.timeoutMs,
     help: 'How long the evacuation before a shutdown may take, and then how long each guest may take before it is saved or killed.',
     hostOption: 'shutdown.timeoutMs',
@@ -106,7 +123,8 @@ export const SETTINGS = {
     hostOption: 'maxConcurrentMigrations',
   }),
   'migrations.resumeGraceMs': row({
-    schema: integerInRange({ min: 0, max: RESUME_GRACE_MS_MAX }),
+    schema: durationMs({ min: 0, max: RESUME_GRACE_MS_MAX }),
+    floor: { value: 1_000, allowsZero: true },
     default: 300_000,
     help: 'How long a migration waits for a broken link while its VM runs; 0 fails at once.',
     hostOption: 'resumeGraceMs',
@@ -125,6 +143,7 @@ export const SETTINGS = {
   }),
   'migrations.maxBandwidth': row({
     schema: bandwidth,
+    floor: { value: 64 * 1024, allowsZero: true },
     default: 0,
     help: 'The limit for a migration that has none of its own, in bytes per second or as 100MiB/s; 0 is unlimited.',
     hostOption: 'migrationBandwidth',
@@ -164,6 +183,14 @@ export const DEFAULT_SETTINGS = Object.fromEntries(
  */
 export function shortestLeaseMs(electionMs: number): number {
   return 5 * electionMs;
+}
+
+/** Says why a valid value cannot be meant, or null. */
+export function implausibilityOf(key: SettingKey, value: SettingValue): string | null {
+  const { floor } = SETTINGS[key];
+  if (floor === undefined || Number(value) >= floor.value) return null;
+  if (value === 0 && floor.allowsZero) return null;
+  return `${key} is only ${formatSetting(key, value)}, but should be at least ${formatSetting(key, floor.value)}`;
 }
 
 export function splitDirectories(text: string): readonly string[] {

@@ -6,7 +6,7 @@
 
 import { z } from 'zod';
 import { nullOnError } from '../errors.ts';
-import { parseBytes } from '../units.ts';
+import { parseBytes, parseDurationMs } from '../units.ts';
 import { utf8Length } from '../utf8.ts';
 import { isHost, isSubnet, isWildcardAddress, splitHostPort } from './address.ts';
 import { GUEST_NAME_RULE, isDiskChoice, isGuestName, isNodeId, NODE_ID_RULE } from './name.ts';
@@ -64,6 +64,17 @@ export function integerInRange(range: Range): z.ZodType<number> {
   return z.preprocess(
     (value) => (typeof value === 'string' && /^\s*[+-]?\d+\s*$/.test(value) ? +value : value),
     integer(`a whole number from ${min} to ${max}${step}`, range),
+  );
+}
+
+/** Milliseconds, as a number or as people write a duration: `90s`, `2min`. */
+export function durationMs(range: Range): z.ZodType<number> {
+  const allowed = `a whole number from ${range.min} to ${range.max} milliseconds, or such a duration with its unit, as in 90s or 2min`;
+  const parse = (text: string): number | null =>
+    /^\s*\+?\d+\s*$/.test(text) ? Number(text) : parseDurationMs(text);
+  return z.preprocess(
+    (value) => (typeof value === 'string' ? parse(value) : value),
+    integer(allowed, range),
   );
 }
 
