@@ -1,8 +1,10 @@
 /** Lets a command wait for obstacles that go away by themselves, and says what it waits for. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { TRANSIENT_ERROR_CODES } from '../protocols/placement/plans/plan-run.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatDuration } from '../util/units.ts';
+import { printNote } from './output.ts';
 
 const FIRST_PAUSE_MS = 500;
 const PAUSE_MS_MAX = 5_000;
@@ -31,12 +33,12 @@ export class BoundedWait {
     const leftMs = this.#startedMs + this.#limitMs - nowMs;
     if (leftMs <= 0) {
       const limit = formatDuration(this.#limitMs);
-      process.stderr.write(`gave up after ${limit}; to wait longer, add for example --wait 2h\n`);
+      printNote(`gave up after ${limit}; to wait longer, add for example --wait 2h`);
       return false;
     }
     const text = obstacles.join('; ');
     if (text !== this.#lastReport.text || nowMs - this.#lastReport.atMs >= REMINDER_INTERVAL_MS) {
-      process.stderr.write(`waiting up to ${formatDuration(leftMs)}: ${text}\n`);
+      printNote(`waiting up to ${formatDuration(leftMs)}: ${text}`);
       this.#lastReport = { text, atMs: nowMs };
     }
     await delay(Math.min(this.#pauseMs, leftMs));

@@ -6,7 +6,7 @@ import { DwcpError } from '../util/errors.ts';
 import { invalidValueError } from '../util/input/invalid.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { EVENT_HEADER, eventRow } from './event-display.ts';
-import { formatTable, printResult } from './output.ts';
+import { formatTable, printLine, printNote, printResult } from './output.ts';
 
 export interface EventsOptions extends ConnectionOptions {
   readonly last: string;
@@ -42,8 +42,8 @@ async function follow(
   options: EventsOptions,
 ): Promise<never> {
   const first = await withAgent(options, (client) => fetchEvents(client, { vm, limit, waitMs: 1 }));
-  for (const caveat of caveatsOf(first)) process.stderr.write(`${caveat}\n`);
-  if (!options.json) process.stdout.write(`${followedLine(EVENT_HEADER)}\n`);
+  for (const caveat of caveatsOf(first)) printNote(caveat);
+  if (!options.json) printLine(followedLine(EVENT_HEADER));
   let after = printFollowed(first, options);
   let isConnected = true;
   for (;;) {
@@ -57,7 +57,7 @@ async function follow(
       });
     } catch (error) {
       if (!(error instanceof DwcpError && error.isRetryable)) throw error;
-      if (isConnected) process.stderr.write(`waiting for the agent: ${error.message}\n`);
+      if (isConnected) printNote(`waiting for the agent: ${error.message}`);
       isConnected = false;
       await delay(RECONNECT_DELAY_MS);
     }

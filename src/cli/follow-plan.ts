@@ -6,7 +6,7 @@ import { DwcpError } from '../util/errors.ts';
 
 import { shell } from '../util/shell.ts';
 
-import { type JsonOption, printResult } from './output.ts';
+import { type JsonOption, printJson, printLine, printNote, printResult } from './output.ts';
 import { describeHeldPlan, describeMigrationChange } from './plan-display.ts';
 
 const POLL_INTERVAL_MS = 200;
@@ -91,9 +91,9 @@ function printPlanProgress({ json }: JsonOption, previous: Plan | null, current:
   );
   const changedSteps = steps.filter((step) => step !== null);
   if (json === true && (changedSteps.length > 0 || current.state !== previous?.state)) {
-    process.stdout.write(`${JSON.stringify({ plan: current })}\n`);
+    printJson({ plan: current });
   }
-  if (json !== true) for (const line of changedSteps) process.stdout.write(`${line}\n`);
+  if (json !== true) for (const line of changedSteps) printLine(line);
 }
 
 async function fetchPlan(client: AdminClient, id: string): Promise<Plan> {
@@ -101,7 +101,7 @@ async function fetchPlan(client: AdminClient, id: string): Promise<Plan> {
   for (let polls = 0; performance.now() < endMs; polls += 1) {
     const plan = (await client.plans().catch(emptyIfUnreachable)).find((each) => each.id === id);
     if (plan !== undefined) return plan;
-    if (polls === 0) process.stderr.write('the agent is unreachable; waiting for it to restart\n');
+    if (polls === 0) printNote('the agent is unreachable; waiting for it to restart');
     await delay(POLL_INTERVAL_MS);
   }
   throw new DwcpError(

@@ -16,7 +16,7 @@ import {
 } from './commands/placement/goals.ts';
 import { parseMsUntilDeadline } from './deadline.ts';
 import { printPlanUntilIdle, requireAllMigrated } from './follow-plan.ts';
-import { printResult } from './output.ts';
+import { printNote, printResult } from './output.ts';
 
 export interface HostDrainOptions extends PlanGoalOptions {
   readonly wait: string;
@@ -167,8 +167,8 @@ async function requireNoVmsLeft(client: AdminClient, host: string): Promise<void
 async function requireNoUnmanagedDomains(client: AdminClient, host: string): Promise<void> {
   const { names } = await client.call('listUnmanagedDomains', { host }).catch((error: unknown) => {
     if (!(error instanceof DwcpError && CANNOT_ASK_CODES.includes(error.code))) throw error;
-    process.stderr.write(
-      `warning: ${host} cannot be asked for domains that dwcp does not manage; if it is on, run "virsh list" there: ${error.message}\n`,
+    printNote(
+      `warning: ${host} cannot be asked for domains that dwcp does not manage; if it is on, run "virsh list" there: ${error.message}`,
     );
     return { names: [] };
   });

@@ -6,6 +6,7 @@
 import { describeHeldMigration, PHASE_LABELS } from '../agent/migration-text.ts';
 import type { MigrationProgress, MigrationStatus, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
+import { printNote } from './output.ts';
 import { createProgressBar } from './progress-bar.ts';
 
 export interface MigrationDisplay {
@@ -39,7 +40,7 @@ function createLineDisplay(): MigrationDisplay {
       const step = `${phase} ${detail} ${isWaiting}`;
       if (step === lastStep) return;
       lastStep = step;
-      process.stderr.write(`${describeProgress(progress)}\n`);
+      printNote(describeProgress(progress));
     },
     stop: () => {},
   };

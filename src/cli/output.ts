@@ -1,6 +1,11 @@
-/** The output rules of every command: results to stdout, failures to stderr, JSON on request. */
+/**
+ * The output rules of every command: results to stdout, failures to stderr, JSON on request. Names and
+ * messages come from users and other hosts, so nothing that is printed may command the terminal.
+ */
+
 import type { Command } from 'commander';
 import { DwcpError } from '../util/errors.ts';
+import { printable, printableJson, printableLines } from '../util/printable.ts';
 import { DEFAULT_HINTS_BY_CODE } from './next-steps.ts';
 
 export interface JsonOption {
@@ -24,7 +29,21 @@ export function addCommand(
 }
 
 export function printResult(options: JsonOption, document: unknown, text: string): void {
-  process.stdout.write(options.json ? `${JSON.stringify(document)}\n` : `${text}\n`);
+  if (options.json) printJson(document);
+  else printLine(text);
+}
+
+export function printLine(text: string): void {
+  process.stdout.write(`${printableLines(text)}\n`);
+}
+
+export function printJson(document: unknown): void {
+  process.stdout.write(`${printableJson(document)}\n`);
+}
+
+/** Progress and warnings go to stderr, where they do not mix with a result. */
+export function printNote(text: string): void {
+  process.stderr.write(`${printableLines(text)}\n`);
 }
 
 export function exitCodeOf(error: unknown): 1 | 2 {
@@ -41,7 +60,13 @@ export function describeFailure({ code, message, hint }: DwcpError, vm: string |
   const subject = needsVmNamePrefix ? `VM "${vm}": ` : '';
   // An agent of a newer release may send a code that this release does not know.
   const nextStep = hint ?? DEFAULT_HINTS_BY_CODE[code] ?? "See the agent's log.";
-  return `error ${code}: ${subject}${message}\n  ${nextStep}\n`;
+  const lines = [`error ${code}: ${subject}${message}`, `  ${nextStep}`];
+  return lines.map((line) => `${printableLines(withQuotesOnOneLine(line))}\n`).join('');
+}
+
+/** A message may have several lines, but a name that it quotes must not add one. */
+function withQuotesOnOneLine(text: string): string {
+  return text.replace(/"[^"]*"/g, (quoted) => printable(quoted));
 }
 
 /**
@@ -55,7 +80,7 @@ export function printFailure(
   result: object = {},
 ): void {
   if (!(error instanceof DwcpError)) {
-    process.stderr.write(`error: ${error instanceof Error ? error.stack : String(error)}\n`);
+    printNote(`error: ${error instanceof Error ? error.stack : String(error)}`);
     if (json) printErrorDocument('ERR_DWCP_INTERNAL', String(error), null);
     return;
   }
@@ -69,7 +94,7 @@ function printErrorDocument(
   hint: string | null,
   result: object = {},
 ): void {
-  process.stdout.write(`${JSON.stringify({ ...result, error: { code, message, hint } })}\n`);
+  printJson({ ...result, error: { code, message, hint } });
 }
 
 /** Formats left-aligned columns separated by two spaces. */
@@ -77,13 +102,14 @@ export function formatTable(
   header: readonly string[],
   rows: readonly (readonly string[])[],
 ): string {
+  const printableRows = rows.map((row) => row.map((cell) => printable(cell)));
   const widths = header.map((title, column) =>
-    Math.max(title.length, ...rows.map((row) => (row[column] ?? '').length)),
+    Math.max(title.length, ...printableRows.map((row) => (row[column] ?? '').length)),
   );
   const line = (cells: readonly string[]) =>
     cells
       .map((cell, column) => cell.padEnd(widths[column] ?? 0))
       .join('  ')
       .trimEnd();
-  return [header, ...rows].map(line).join('\n');
+  return [header, ...printableRows].map(line).join('\n');
 }

@@ -5,7 +5,7 @@ import { DwcpError } from '../util/errors.ts';
 import { dialledAddress } from '../util/input/schemas.ts';
 import { validateInput } from '../util/input/validate.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
-import { printResult } from './output.ts';
+import { printNote, printResult } from './output.ts';
 import { awaitAgent } from './recovery/await-agent.ts';
 
 /** By then a link that stays down has its reason. */
@@ -27,7 +27,7 @@ export async function setAddresses(
     peers = (await client.status()).peers.filter(({ id }) => addresses.has(id));
     return peers.every(({ connected }) => connected);
   };
-  process.stderr.write('waiting for the hosts to connect\n');
+  printNote('waiting for the hosts to connect');
   if (!(await awaitAgent(options, CONNECT_TIMEOUT_MS, areConnected))) process.exitCode = 1;
   printResult(options, peers, peers.map(describePeer).join('\n'));
 }

@@ -5,7 +5,7 @@ import type { AdminClient } from '../agent/admin-client.ts';
 import type { DefinedDomain } from '../ports/domains.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
-import { addCommand, printResult } from './output.ts';
+import { addCommand, printLine, printResult } from './output.ts';
 
 interface AdoptOptions extends ConnectionOptions {
   readonly qmp?: string;
@@ -78,7 +78,7 @@ async function adoptDomains(name: string | undefined, options: AdoptOptions): Pr
         ? { result: 'skipped', ...managedDomain }
         : await adoptDomain(client, vm, options);
       results.push(result);
-      if (!options.json) process.stdout.write(`${describeAdoption(result)}\n`);
+      if (!options.json) printLine(describeAdoption(result));
     }
   });
   if (options.json || results.length === 0) {

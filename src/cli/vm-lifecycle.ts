@@ -95,11 +95,12 @@ function addDefineCommand(parent: Command): void {
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
       const { inlineConfigFiles } = await import('../hypervisors/qemu/config-files.ts');
+      const { specWithoutSecrets } = await import('../actors/definitions/secrets.ts');
       const spec = vmSpecOf(await inlineConfigFiles(args, ''), options);
       await withAgent(options, (client) => client.defineVm(vm, spec, options.autostart));
       printResult(
         options,
-        { vm, spec, ...(options.autostart && { autostart: true }) },
+        { vm, spec: specWithoutSecrets(spec), ...(options.autostart && { autostart: true }) },
         `${vm} is defined; start it with: ${shell`dwcp vm start ${vm}`}`,
       );
     },

@@ -12,7 +12,7 @@ import { attributeAt, find, findAll, formatXml, parseXml } from '../../protocols
 import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
 import { attempt } from '../../util/steps.ts';
 import { writableDisksOfSpec } from './defined-disks.ts';
-import { argumentsWithoutSecrets, hideSecrets, xmlWithoutSecrets } from './secrets.ts';
+import { hideSecrets, specWithoutSecrets, xmlWithoutSecrets } from './secrets.ts';
 
 export interface ShownDisk {
   /** The hypervisor's name for the drive, if it is known. */
@@ -42,13 +42,11 @@ export function shownDevicesOf(spec: StoredSpec | null, history: VmHistory | nul
   const disks = currentDisksOf(spec, history);
   if (spec?.kind !== 'qemu')
     return { disks, networks: [], definition: spec?.kind === 'memory' ? spec : null };
-  const args = argumentsWithoutSecrets(spec.args);
-  const hide = (files: readonly string[]): readonly string[] => files.map((f) => hideSecrets(f));
-  const declaredDisks = { sharedDisks: hide(spec.sharedDisks), localDisks: hide(spec.localDisks) };
+  const { args, sharedDisks, localDisks } = specWithoutSecrets(spec);
   return {
     disks: [...disks, ...discsOf(args)],
     networks: networksOfQemu(args),
-    definition: { kind: 'qemu', args, ...declaredDisks },
+    definition: { kind: 'qemu', args, sharedDisks, localDisks },
   };
 }
 

@@ -36,6 +36,24 @@ export function argumentsWithoutSecrets(args: readonly string[]): readonly strin
   return args.map((arg, at) => hideSecrets(arg, optionNameOf(args[at - 1])));
 }
 
+/** The parts of a definition that may hold secrets, of whichever kind it is. */
+interface SpecTexts {
+  readonly kind: string;
+  readonly args?: readonly string[];
+  readonly sharedDisks?: readonly string[];
+  readonly localDisks?: readonly string[];
+}
+
+export function specWithoutSecrets<Spec extends SpecTexts>(spec: Spec): Spec {
+  const { args, sharedDisks, localDisks } = spec;
+  return {
+    ...spec,
+    ...(args && { args: argumentsWithoutSecrets(args) }),
+    ...(sharedDisks && { sharedDisks: sharedDisks.map((file) => hideSecrets(file)) }),
+    ...(localDisks && { localDisks: localDisks.map((file) => hideSecrets(file)) }),
+  };
+}
+
 export function xmlWithoutSecrets(element: XmlElement, option = ''): XmlElement {
   const isSecret = (name = ''): boolean => SECRET_NAME_PATTERN.test(name);
   const { name, children, text } = element;

@@ -1,5 +1,7 @@
 /** Shows the progress of a report on stderr: log lines, plus a progress bar on a terminal. */
+
 import type { SingleBar } from 'cli-progress';
+import { printNote } from '../output.ts';
 import { createProgressBar } from '../progress-bar.ts';
 
 export interface BenchDisplay {
@@ -10,7 +12,7 @@ export interface BenchDisplay {
 
 export function createBenchDisplay(): BenchDisplay {
   const line = (text: string): void => {
-    process.stderr.write(`${text}\n`);
+    printNote(text);
   };
   if (!process.stderr.isTTY) return { printLine: line, showProgress: () => {}, stop: () => {} };
   let bar: SingleBar | null = null;

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander';
 import { DwcpError } from '../../util/errors.ts';
 import type { ReportOptions } from '../bench/report.ts';
-import { addCommand, formatTable, printResult } from '../output.ts';
+import { addCommand, formatTable, printNote, printResult } from '../output.ts';
 
 interface BenchCommandOptions extends ReportOptions {
   readonly set?: readonly string[];
@@ -49,7 +49,7 @@ export function addBenchCommand(program: Command): void {
           hint: 'Run it without --set.',
         });
       }
-      const onProgress = (line: string): void => void process.stderr.write(`${line}\n`);
+      const onProgress = (line: string): void => printNote(line);
       const document = await bench.run({ quick: options.quick === true, onProgress, settings });
       printResult(options, document, JSON.stringify(document, null, 2));
       const { verdicts } = await import('../../../bench/harness.ts');

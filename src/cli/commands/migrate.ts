@@ -7,7 +7,16 @@ import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addMigrateFlags, migrateOptionsOf } from '../migrate-flags.ts';
 import { createMigrationDisplay, describeMigrationCheck } from '../migration-display.ts';
-import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } from '../output.ts';
+import {
+  addCommand,
+  exitCodeOf,
+  type JsonOption,
+  printFailure,
+  printJson,
+  printLine,
+  printNote,
+  printResult,
+} from '../output.ts';
 
 interface MigrateCommandOptions extends ConnectionOptions {
   readonly check?: true;
@@ -47,7 +56,7 @@ export async function withProgress<T>(
   { json }: JsonOption,
   run: (showProgress: (progress: MigrationProgress) => void) => Promise<T>,
 ): Promise<T> {
-  if (json) return run((progress) => process.stdout.write(`${JSON.stringify({ progress })}\n`));
+  if (json) return run((progress) => printJson({ progress }));
   const display = createMigrationDisplay();
   try {
     return await run(display.update);
@@ -63,10 +72,10 @@ export async function withProgress<T>(
 export function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
   const mismatchError = mismatchErrorOf(receipt);
   for (const warning of options.json ? [] : receipt.warnings) {
-    process.stderr.write(`warning: ${warning}\n`);
+    printNote(`warning: ${warning}`);
   }
   if (mismatchError === null) return printResult(options, { receipt }, describeReceipt(receipt));
-  if (!options.json) process.stdout.write(`${describeReceipt(receipt)}\n`);
+  if (!options.json) printLine(describeReceipt(receipt));
   printFailure(mismatchError, options.json === true, receipt.guest, { receipt });
   process.exitCode = exitCodeOf(mismatchError);
 }
@@ -77,8 +86,8 @@ export function warnOfPostcopy({
   readonly allowPostcopy?: boolean | undefined;
 }): void {
   if (allowPostcopy !== true) return;
-  process.stderr.write(
-    'warning: post-copy is allowed. If it is used, losing either host before the last page arrives loses the VM, and memory is not verified.\n',
+  printNote(
+    'warning: post-copy is allowed. If it is used, losing either host before the last page arrives loses the VM, and memory is not verified.',
   );
 }
 

@@ -21,7 +21,7 @@ import { shell } from '../../util/shell.ts';
 import { formatBytes, formatRate, parseBytes } from '../../util/units.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
 import { createMigrationDisplay } from '../migration-display.ts';
-import { type JsonOption, printResult } from '../output.ts';
+import { type JsonOption, printNote, printResult } from '../output.ts';
 import { type Accusation, LIAR_CLUSTER_OPTIONS, waitForAccusation } from './accusation.ts';
 import {
   type DemoNetworkPath,
@@ -36,7 +36,7 @@ import type { DemoCommandOptions } from './options.ts';
 import { type DemoOptions, type DemoResult, runDemo } from './scenario.ts';
 
 export async function runDemoCommand(options: DemoCommandOptions): Promise<void> {
-  const report = (line: string) => process.stderr.write(`${line}\n`);
+  const report = (line: string) => printNote(line);
   const requestedOptions = parseDemoOptions(options);
   if (options.inside === undefined) warnOfPostcopy(options);
   // The hosts of the libvirt demo make their own network.

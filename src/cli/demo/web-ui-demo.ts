@@ -12,7 +12,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { integerInRange } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { shell } from '../../util/shell.ts';
-import { printResult } from '../output.ts';
+import { printNote, printResult } from '../output.ts';
 import type { DemoCommandOptions } from './options.ts';
 
 const GUEST_OPTIONS = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
@@ -22,7 +22,7 @@ const DELAY_BETWEEN_MIGRATIONS_MS = 2000;
 
 export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
   const seconds = validateInput(integerInRange({ min: 1, max: 86_400 }), '--page', options.page);
-  const report = (line: string) => process.stderr.write(`${line}\n`);
+  const report = (line: string) => printNote(line);
   const stopController = new AbortController();
   const clusterStarting = startDemoCluster({
     signal: stopController.signal,

@@ -13,7 +13,7 @@ import { nodeId } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { shell } from '../../util/shell.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { describeFailure, printResult } from '../output.ts';
+import { describeFailure, printLine, printNote, printResult } from '../output.ts';
 
 export async function claimVmsOfHost(deadHost: string, options: ConnectionOptions): Promise<void> {
   validateInput(nodeId, 'the host', deadHost);
@@ -22,7 +22,7 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     const { vm, host, error } = result;
     results.push(result);
     if (error !== null) process.stderr.write(describeFailure(error, vm));
-    else if (!options.json) process.stdout.write(`${vm} runs on ${host}\n`);
+    else if (!options.json) printLine(`${vm} runs on ${host}`);
   };
   await withAgent(options, async (client) => {
     const status = await client.status();
@@ -41,7 +41,7 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     let step = steps.next();
     while (!step.done) step = steps.next(await performClaimStep(client, deadHost, step.value));
     for (const vm of idleVms.filter((each) => !results.some((result) => result.vm === each)))
-      process.stderr.write(idleVmWarning(vm));
+      printNote(idleVmWarning(vm));
   });
   const vms = results.map(({ error, ...result }) => {
     return {
@@ -71,7 +71,7 @@ async function performClaimStep(
 
 /** An agent that has restarted cannot tell whether an earlier claim left this VM off. */
 function idleVmWarning(vm: string): string {
-  return `warning: this host already owns "${vm}", which does not run. See why with "dwcp vm list"; if an earlier claim left it off, run: ${shell`dwcp vm start ${vm}`}\n`;
+  return `warning: this host already owns "${vm}", which does not run. See why with "dwcp vm list"; if an earlier claim left it off, run: ${shell`dwcp vm start ${vm}`}`;
 }
 
 function unknownHostError(host: string): DwcpError {

@@ -3,13 +3,13 @@ import type { RecoveredVm, RecoveryReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { formatTable, printFailure, printResult } from '../output.ts';
+import { formatTable, printFailure, printNote, printResult } from '../output.ts';
 import { awaitAgent } from './await-agent.ts';
 
 const AGENT_RESTART_TIMEOUT_MS = 60_000;
 
 export async function recoverCluster(options: ConnectionOptions, isDryRun: boolean): Promise<void> {
-  process.stderr.write('asking the other hosts what they have; this takes 3 to 20 s\n');
+  printNote('asking the other hosts what they have; this takes 3 to 20 s');
   const report = await withAgent(options, (client) =>
     client.recovery({ type: 'recover', isDryRun }),
   );

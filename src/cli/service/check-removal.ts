@@ -1,4 +1,5 @@
 /** The program that the package runs before its removal. It exits with 1 to refuse. */
+
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,6 +10,7 @@ import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.t
 import { readTextIfPresent } from '../../hypervisors/process/find.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
+import { printNote } from '../output.ts';
 import { judgePackageRemoval, type PackageRemovalFacts } from './removal.ts';
 
 /** libvirt's definitions and running domains. The files are there even if its daemon is stopped. */
@@ -25,7 +27,7 @@ const { isAllowed, lines } = judgePackageRemoval({
   ...facts,
   localVms: [...new Set(facts.localVms)],
 });
-for (const line of lines) process.stderr.write(`${line}\n`);
+for (const line of lines) printNote(line);
 process.exitCode = isAllowed ? 0 : 1;
 
 async function removalFactsFromAgent(client: AdminClient): Promise<PackageRemovalFacts> {
@@ -45,7 +47,7 @@ async function awaitHookUpdate(client: AdminClient): Promise<void> {
     return guardedUuids().every((uuid) => adoptedUuids.includes(uuid));
   };
   if (await isHookCurrent()) return;
-  process.stderr.write("Waiting up to a minute until libvirt's hook drops the released domains.\n");
+  printNote("Waiting up to a minute until libvirt's hook drops the released domains.");
   const untilMs = performance.now() + HOOK_UPDATE_TIMEOUT_MS;
   while (performance.now() < untilMs && !(await isHookCurrent())) await sleep(POLL_INTERVAL_MS);
 }

@@ -1,4 +1,5 @@
 /** Starts the agent of a host that was just set up: as a systemd service where that is possible. */
+
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, openSync, readlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -9,6 +10,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { syncPath } from '../../util/replace-file.ts';
 import { shell } from '../../util/shell.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
+import { printNote } from '../output.ts';
 import {
   AGENT_UNIT,
   LOCAL_UNIT_DIRECTORY,
@@ -21,7 +23,7 @@ const AGENT_READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 250;
 
 export function reportStep(step: string): void {
-  process.stderr.write(`${step}\n`);
+  printNote(step);
 }
 
 /** Resolves once the agent answers and `isReady`. Leaves a running agent alone. */

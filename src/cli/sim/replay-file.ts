@@ -1,10 +1,12 @@
 /** Opens a replay file together with the build of the simulator that can reproduce it. */
+
 import type { AnyScenario } from '../../../sim/campaign/registry.ts';
 import { findBug, readBugs } from '../../../sim/museum/bug.ts';
 import { bugOfReplay, plantBug } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
 import { currentGitCommit } from '../../system/commit.ts';
 import { readText } from '../files.ts';
+import { printNote } from '../output.ts';
 import { loadSimTools, type SimTools } from './tools.ts';
 
 export interface LoadedReplay extends Disposable {
@@ -21,7 +23,7 @@ export interface LoadedReplay extends Disposable {
 export async function openReplay(file: string): Promise<LoadedReplay> {
   const text = readText(file);
   const bug = bugOfReplay(text);
-  if (bug !== null) process.stderr.write(`planting ${bug} in a copy\n`);
+  if (bug !== null) printNote(`planting ${bug} in a copy`);
   const buildWithPlantedBug = bug === null ? null : plantBug(findBug(readBugs(), bug));
   try {
     const tools = await loadSimTools(buildWithPlantedBug?.module('sim/tools.js'));
@@ -38,7 +40,5 @@ export async function openReplay(file: string): Promise<LoadedReplay> {
 function warnOfOtherCommit({ commit }: Replay): void {
   const localCommit = currentGitCommit();
   if (commit === localCommit || commit === 'unknown') return;
-  process.stderr.write(
-    `recorded at commit ${commit}, this is ${localCommit}: replaying draws by label\n`,
-  );
+  printNote(`recorded at commit ${commit}, this is ${localCommit}: replaying draws by label`);
 }

@@ -5,7 +5,7 @@ import { currentGitCommit } from '../../system/commit.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import { writeText } from '../files.ts';
-import { addCommand, type JsonOption, printResult } from '../output.ts';
+import { addCommand, type JsonOption, printNote, printResult } from '../output.ts';
 import { type LoadedReplay, openReplay } from './replay-file.ts';
 import { parseCount, parseSeeds } from './seeds.ts';
 import { loadSimTools } from './tools.ts';
@@ -40,7 +40,7 @@ async function writeTimelinePage(file: string, options: ViewOptions): Promise<vo
       hint: '"dwcp sim shrink" makes a run shorter, "dwcp sim replay --trace" writes every event.',
     });
   }
-  process.stderr.write(`running ${file} to record its events\n`);
+  printNote(`running ${file} to record its events`);
   using run = await (seed === undefined ? openReplay(file) : recordSeedReplay(file, seed));
   const [command, outputFileStem] =
     seed === undefined

@@ -12,7 +12,7 @@ import type { BugReport } from '../../../../sim/museum/museum.ts';
 import type { Replay } from '../../../../sim/replay.ts';
 import { currentGitCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { addCommand, type JsonOption, printResult } from '../../output.ts';
+import { addCommand, type JsonOption, printLine, printResult } from '../../output.ts';
 import { createProgressBar } from '../../progress-bar.ts';
 import { parseCount, selectShard } from '../../sim/seeds.ts';
 import { loadSimTools } from '../../sim/tools.ts';
@@ -73,7 +73,7 @@ export function addMuseumCommand(sim: Command): void {
           finishedCount += 1;
           bar?.update(finishedCount, { id: report.id, seeds: 0 });
           const text = options.json ? JSON.stringify(report) : describeBugReport(report);
-          process.stdout.write(`${text}\n`);
+          printLine(text);
         },
       });
       bar?.stop();

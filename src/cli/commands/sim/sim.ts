@@ -17,7 +17,15 @@ import { currentGitCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { readText, writeText } from '../../files.ts';
-import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
+import {
+  addCommand,
+  formatTable,
+  type JsonOption,
+  printJson,
+  printLine,
+  printNote,
+  printResult,
+} from '../../output.ts';
 import { createProgressBar } from '../../progress-bar.ts';
 import { describeCoverage } from '../../sim/coverage.ts';
 import { openReplay } from '../../sim/replay-file.ts';
@@ -94,9 +102,8 @@ function addRunCommand(sim: Command): void {
           const file = replay === null ? null : writeReplay(options.out, replay);
           const line = { ...report, replay: file };
           bar?.increment();
-          if (options.json) process.stdout.write(`${JSON.stringify(line)}\n`);
-          else if (!report.ok || seeds.length === 1)
-            process.stdout.write(`${describeSeed(line)}\n`);
+          if (options.json) printJson(line);
+          else if (!report.ok || seeds.length === 1) printLine(describeSeed(line));
         },
       });
       bar?.stop();
@@ -165,7 +172,7 @@ function addShrinkCommand(sim: Command): void {
       const { inOwnTask, recordReplay, shrink } = tools;
       const maxMs = parseCount(options.maxMs, 60_000, '--max-ms');
       const onProgress = (faultCount: number, runs: number): void => {
-        process.stderr.write(`${faultCount} faults after ${runs} runs\n`);
+        printNote(`${faultCount} faults after ${runs} runs`);
       };
       const shrinkResult = await inOwnTask(() =>
         shrink(scenario, replay, { maxMs, maxRuns: Number.POSITIVE_INFINITY, onProgress }),
