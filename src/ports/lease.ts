@@ -13,9 +13,12 @@ export interface Lease {
 
 /** The options of a call that only the holder of a lease should make. */
 export interface GuardOptions extends CallOptions {
-  /** The call rejects with `ERR_DWCP_LEASE_LOST` unless the log still has this term of the lease. */
-  readonly ifHeld?: Lease | undefined;
+  /**
+   * The call rejects with `ERR_DWCP_LEASE_LOST` unless the log still has this term of the lease.
+   * `undefined` is `ERR_DWCP_USAGE`: for an unguarded call, leave the key out.
+   */
+  readonly ifHeld?: Lease;
 }
 
 /** A command or a request that takes effect only during a term. */
-export type Guarded = Pick<GuardOptions, 'ifHeld'>;
+export type Guarded = { readonly ifHeld?: Lease | undefined };

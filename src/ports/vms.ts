@@ -43,9 +43,9 @@ export interface Vms {
    * lease. Resolves once the wish is in the log, where it outlasts new definitions. Rejects with
    * `ERR_DWCP_UNSUPPORTED` and what stands in the way, or with why no other host could start the VM.
    */
-  protect(vm: string): Promise<void>;
+  protect(vm: string, options?: GuardOptions): Promise<void>;
   /** Undoes `protect`. */
-  unprotect(vm: string): Promise<void>;
+  unprotect(vm: string, options?: GuardOptions): Promise<void>;
   /** Whether each of these VMs would run again if its host died now, as this host sees it. */
   survival(vms: readonly string[]): readonly VmSurvival[];
 }

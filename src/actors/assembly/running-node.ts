@@ -53,6 +53,7 @@ import {
   unfinishedStopWarnings,
 } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 import {
   dialledAddress,
   address as hostAndPort,
@@ -63,6 +64,7 @@ import { validateInput } from '../../util/input/validate.ts';
 import type { CallOptions, PendingCallObserver } from '../../util/pending-calls.ts';
 import { runSteps } from '../../util/steps.ts';
 import { ActorCalls } from '../ask.ts';
+import { CALL_OPTION_NAMES } from '../embedder/call-options.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
 import { validateGroupChange } from '../era/proposals.ts';
@@ -72,6 +74,7 @@ import type { NodeMessage } from '../node/node.ts';
 import { linkMode, validateBandwidth, validateGuestName } from '../options/accept.ts';
 import { placementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
+import { drainOptionsSchema } from '../placement/schemas.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import type { SharedStateFacade } from '../sync/state/facade.ts';
 import { peerStatus } from '../view/view.ts';
@@ -84,6 +87,13 @@ import type { SpawnedNode } from './spawn.ts';
 
 /** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
 const READY_POLL_MS = 100;
+
+const CLAIM_TERMS: readonly (keyof ClaimTerms)[] = [
+  'from',
+  'discardCopy',
+  'resumeCopy',
+  'unlessStopped',
+];
 
 export type RunningNodeOptions = Pick<
   StartNodeOptions,
@@ -188,6 +198,7 @@ export class RunningNode implements DwcpNode {
       ownership.group().leader !== null && this.#options.peers.every(isLinkUpOrFailed);
     const readinessPolling = new Subscription();
     const ready = this.#calls.begin<void>((done) => {
+      refuseUnknownOptions(options, CALL_OPTION_NAMES);
       const readyCheckTriggers = merge(interval(READY_POLL_MS), view.events$).pipe(startWith(null));
       readinessPolling.add(
         readyCheckTriggers.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))),
@@ -366,7 +377,8 @@ export class RunningNode implements DwcpNode {
     operator: string,
     options: ClaimTerms & CallOptions = {},
   ): Promise<ClaimReceipt> {
-    return this.#ask((done) => {
+    const claim = (done: Completion<ClaimReceipt>): NodeMessage => {
+      refuseUnknownOptions(options, [...CLAIM_TERMS, ...CALL_OPTION_NAMES]);
       const { from, discardCopy, resumeCopy, unlessStopped } = options;
       if (discardCopy && resumeCopy) throw discardResumeConflictError();
       return {
@@ -381,7 +393,8 @@ export class RunningNode implements DwcpNode {
         },
         done,
       };
-    }, options);
+    };
+    return this.#calls.ask(this.#node.actor, claim, options);
   }
 
   setMaxBandwidth(peer: string, bytesPerSec: number): void {
@@ -466,7 +479,11 @@ export class RunningNode implements DwcpNode {
   }
 
   #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {
-    return this.#calls.ask(this.#node.actor, message, options);
+    const checkedMessage = (done: Completion<T>): NodeMessage => {
+      refuseUnknownOptions(options, CALL_OPTION_NAMES);
+      return message(done);
+    };
+    return this.#calls.ask(this.#node.actor, checkedMessage, options);
   }
 }
 
@@ -474,10 +491,16 @@ function maintenanceFacade({ placement: { drains }, vms, calls, log }: NodeActor
   const validateHost = (host: string): string => validateInput(nodeId, 'the host', host);
   return {
     drain: (host, options) =>
-      calls.begin((done) => drains.drain(validateHost(host), done, options)),
+      calls.begin((done) => {
+        refuseUnknownOptions(options, Object.keys(drainOptionsSchema.shape));
+        drains.drain(validateHost(host), done, options);
+      }),
     reopen: (host) => calls.begin((done) => drains.undrain(validateHost(host), done)),
-    prepareShutdown: ({ isPowerOff = false } = {}) =>
-      calls.ask(vms.shutdown, (done) => ({ type: 'prepare', isPowerOff, done })),
+    prepareShutdown: (options) =>
+      calls.ask(vms.shutdown, (done) => {
+        refuseUnknownOptions(options, ['isPowerOff']);
+        return { type: 'prepare', isPowerOff: options?.isPowerOff ?? false, done };
+      }),
     suspendFailover: () =>
       calls.begin((done) => runSteps(vms.clock, vms.suspender.suspend(), done)),
     resumeFailover: () => calls.begin((done) => runSteps(vms.clock, vms.suspender.resume(), done)),

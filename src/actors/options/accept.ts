@@ -15,10 +15,11 @@ import {
   type StartNodeOptions,
 } from '../../api.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
-import type { Guarded, GuardOptions } from '../../ports/lease.ts';
+import type { Guarded } from '../../ports/lease.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { SETTINGS } from '../../protocols/settings/table.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 import * as schemas from '../../util/input/schemas.ts';
 import {
   bandwidth,
@@ -36,7 +37,7 @@ import {
 } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { GUARD_OPTIONS } from '../embedder/call-options.ts';
+import { GUARD_OPTIONS, refuseUndefinedGuard } from '../embedder/call-options.ts';
 import { DOWNTIME_MS_MAX, MIGRATE_OPTIONS } from './migrate-options.ts';
 import { FENCING_OPTIONS, NETWORK_OPTIONS, SHUTDOWN_OPTIONS } from './vm-settings.ts';
 
@@ -132,7 +133,7 @@ const nodeOptionsSchema = optionsSchema<StartNodeOptions>(
     listen: optionsSchema({ host, port }, ['host', 'port']),
     identity: optionsSchema(IDENTITY_OPTIONS, ['certFile', 'keyFile', 'caFile']),
     peers: z.array(optionsSchema(PEER_OPTIONS, ['id', 'host', 'port'])),
-    group: optionsSchema(GROUP_OPTIONS).nullable(),
+    group: optionsSchema({ ...GROUP_OPTIONS, voters: z.unknown(), join: z.unknown() }).nullable(),
     placement: optionsSchema(HOST_LIMIT_OPTIONS).nullable(),
     network: optionsSchema(NETWORK_OPTIONS).nullable(),
     fencing: optionsSchema(FENCING_OPTIONS).nullable(),
@@ -161,18 +162,20 @@ export function validateNodeOptions(options: StartNodeOptions): StartNodeOptions
   return accepted;
 }
 
-const migrateOptionsSchema = optionsSchema<MigrateOptions>(
-  Object.fromEntries(
-    Object.entries(MIGRATE_OPTIONS).map(([key, { schema }]) => [key, schema(schemas)]),
-  ) as Shape<MigrateOptions>,
+const migrateShape = Object.fromEntries(
+  Object.entries(MIGRATE_OPTIONS).map(([key, { schema }]) => [key, schema(schemas)]),
+) as Shape<MigrateOptions>;
+
+const migrateOptionsSchema = optionsSchema<MigrateOptions & Guarded>(
+  // `validateGuard` checks the lease, and does not copy it.
+  { ...migrateShape, ifHeld: z.unknown() },
   ['to'],
 );
 
-const guardSchema = optionsSchema<Guarded>({ ifHeld: GUARD_OPTIONS.ifHeld });
-
 /** Returns the caller's own lease, by which its term is known. */
-export function validateGuard(options: GuardOptions): GuardOptions['ifHeld'] {
-  validateInput(guardSchema, 'the options', options);
+export function validateGuard(options: Guarded): Guarded['ifHeld'] {
+  refuseUndefinedGuard(options);
+  validateInput(GUARD_OPTIONS.ifHeld, 'ifHeld', options.ifHeld);
   return options.ifHeld;
 }
 
@@ -201,13 +204,13 @@ export function validateMigrateOptions(
   throw new DwcpError('ERR_DWCP_USAGE', what, { hint: 'Omit --allow-postcopy.' });
 }
 
-/** Drops the properties that are not options. A caller's own may be secret, or not fit into JSON. */
+/** Drops what a request carries beside the options, such as its lease. */
 export function pickKnownMigrateOptions(options: MigrateOptions): MigrateOptions {
   const known = Object.entries(options).filter(([name]) => Object.hasOwn(MIGRATE_OPTIONS, name));
   return { ...Object.fromEntries(known), to: options.to };
 }
 
-/** Checks the options in `shape`, and passes the others through. An undefined one counts as absent. */
+/** Checks the options in `shape`, and refuses any other. An undefined one counts as absent. */
 function optionsSchema<T>(
   shape: { readonly [K in keyof T]-?: z.ZodType },
   requiredKeys: readonly string[] = [],
@@ -218,23 +221,11 @@ function optionsSchema<T>(
   ]);
   return z.preprocess(
     (input) => {
-      refuseWrongCaseKeys(Object(input), Object.keys(shape));
+      if (typeof input === 'object') refuseUnknownOptions(input, Object.keys(shape));
       return input;
     },
-    z.looseObject(Object.fromEntries(fields), 'an object'),
+    z.object(Object.fromEntries(fields), 'an object'),
   ) as z.ZodType<T>;
-}
-
-/** Refuses an option name with the wrong case, which would otherwise be silently ignored. */
-function refuseWrongCaseKeys(input: object, knownKeys: readonly string[]): void {
-  for (const name of Object.keys(input)) {
-    const intendedName = knownKeys.find((each) => each.toLowerCase() === name.toLowerCase());
-    if (intendedName === undefined || intendedName === name) continue;
-    const what = `there is no option "${name}"`;
-    throw new DwcpError('ERR_DWCP_USAGE', what, {
-      hint: `Option names are case-sensitive. Write ${intendedName}.`,
-    });
-  }
 }
 
 function duplicateIdError(optionPath: string, id: string): DwcpError {

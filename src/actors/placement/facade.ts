@@ -5,6 +5,7 @@ import { PlacementChecker } from '../../protocols/placement/checker.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { unknownVmError } from '../../protocols/placement/unknown-vm.ts';
 import { rankHosts } from '../../protocols/placement/verdicts.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 import { operatorName } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { ActorCalls } from '../ask.ts';
@@ -28,11 +29,10 @@ export function placementFacade(
   const survey = (): Promise<Cluster> => calls.ask(actor, (done) => ({ type: 'survey', done }));
   return {
     propose: (goal) =>
-      calls.ask(actor, (done) => ({
-        type: 'propose',
-        goal: validate(goalSchema, goal, 'the goal', GOAL_HINT),
-        done,
-      })),
+      calls.ask(actor, (done) => {
+        refuseUnknownOptions(goal, Object.keys(goalSchema.shape));
+        return { type: 'propose', goal: validate(goalSchema, goal, 'the goal', GOAL_HINT), done };
+      }),
     run: (planId, operator) =>
       calls.ask(actor, (done) => ({
         type: 'run',

@@ -46,14 +46,14 @@ export const drainOptionsSchema = z.object({
   ...convergenceOptionsSchema.shape,
 });
 
-export const goalSchema: z.ZodType<PlanGoal> = z.object({
+export const goalSchema = z.object({
   type: z.enum(['evacuate', 'place', 'rebalance', 'restore']),
   subject: text,
   withinMs: amount.positive().optional(),
   hold: z.boolean().optional(),
   cutoverAt: z.int().positive().max(8.64e15).optional(),
   ...drainOptionsSchema.shape,
-});
+}) satisfies z.ZodType<PlanGoal>;
 
 const commonMigrationFields = {
   vm: name,

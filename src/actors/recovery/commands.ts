@@ -1,8 +1,10 @@
 /** Spawns the actors of recovery, and offers its commands in callback form and as promises. */
+
 import type { DwcpNode } from '../../api/node.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import type { Completion } from '../../util/errors.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
@@ -66,10 +68,12 @@ export class RecoveryCommands {
 
   createFacade(calls: PendingCalls, documents: DwcpNode['documents']): ClusterRecovery {
     return {
-      recover: (operator, { isDryRun = false } = {}) =>
-        calls.begin((done) =>
-          this.recover(validateInput(operatorName, 'the operator', operator), isDryRun, done),
-        ),
+      recover: (operator, options) =>
+        calls.begin((done) => {
+          refuseUnknownOptions(options, ['isDryRun']);
+          const name = validateInput(operatorName, 'the operator', operator);
+          this.recover(name, options?.isDryRun ?? false, done);
+        }),
       backup: () => calls.begin((done) => this.backups.take(done)),
       backupInParts: () => calls.begin((done) => this.backups.takeBackupInParts(done)),
       restore: (text) => calls.begin((done) => this.backups.restore(text, documents, done)),

@@ -1,5 +1,5 @@
 /** The first check of a call's `ifHeld`. The check that counts is the log's, when the call takes effect. */
-import type { Guarded, GuardOptions } from '../../ports/lease.ts';
+import type { GuardOptions } from '../../ports/lease.ts';
 import { guardRefusal } from '../../protocols/ownership/guards.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { copyLeaseOrThrow } from '../embedder/elections/term.ts';
@@ -14,7 +14,7 @@ export function* acceptGuard(
   vms: VmSubsystem,
   what: string,
   options: GuardOptions,
-): Steps<Guarded> {
+): Steps<Pick<GuardOptions, 'ifHeld'>> {
   const lease = validateGuard(options);
   if (lease === undefined) return {};
   const ifHeld = copyLeaseOrThrow(what, lease);

@@ -11,15 +11,24 @@ import type { HostKnowledge, VmProcedureCore } from '../../protocols/vms/procedu
 import { SetProtection } from '../../protocols/vms/protection/protect.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { Stop } from '../../protocols/vms/stop.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
 import { toPromise } from '../../util/promised.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { validateVmSpec } from '../definitions/definition.ts';
+import { CALL_OPTION_NAMES, GUARD_OPTION_NAMES } from '../embedder/call-options.ts';
 import { validateGuestName } from '../options/accept.ts';
 import { acceptGuard } from './call-guard.ts';
 import type { VmSubsystem } from './spawn.ts';
 
-type GuardedProcedure<T> = (guard: Guarded) => VmProcedureCore<T>;
+/** Each call's options, besides those of `GuardOptions`. */
+const OPTION_NAMES = {
+  define: ['autostart'],
+  start: ['host', 'stateIsLost'],
+  stop: ['force', 'alreadyOff'],
+  protect: [],
+  unprotect: [],
+} as const;
 
 export function vmsFacade(
   vms: VmSubsystem,
@@ -27,70 +36,53 @@ export function vmsFacade(
   members: () => readonly GroupMember[],
 ): Vms {
   const { knowledge } = vms;
-  const run = <T>(procedure: () => VmProcedureCore<T>): Promise<T> =>
-    calls.begin((done) => vms.run(procedure(), done));
-  function* guarded<T>(
-    verb: string,
+  /** Checks the options, and copies them, because the caller may change them while the call waits. */
+  const runGuarded = <O extends GuardOptions, T>(
+    verb: keyof typeof OPTION_NAMES,
     vm: string,
-    options: GuardOptions,
-    procedure: GuardedProcedure<T>,
-  ): Steps<T> {
-    const guard = yield* acceptGuard(vms, `${verb} "${validateGuestName(vm)}"`, options);
-    return yield* call<T>((done) => vms.run(procedure(guard), done));
-  }
-  const runGuarded = <T>(
-    verb: string,
-    vm: string,
-    options: GuardOptions,
-    procedure: GuardedProcedure<T>,
-  ): Promise<T> =>
-    calls.begin(
-      (done) => runStepsWithoutClock(guarded(verb, vm, options, procedure), done),
-      options,
-    );
-  function* protect(vm: string): Steps<void> {
+    options: O | undefined,
+    work: (accepted: O) => Steps<T>,
+  ): Promise<T> => {
+    function* guarded(): Steps<T> {
+      refuseUnknownOptions(options, [...OPTION_NAMES[verb], ...GUARD_OPTION_NAMES]);
+      const copy = { ...options } as O;
+      const guard = yield* acceptGuard(vms, `${verb} "${validateGuestName(vm)}"`, copy);
+      return yield* work({ ...copy, ...guard });
+    }
+    return calls.begin((done) => runStepsWithoutClock(guarded(), done), { ...options });
+  };
+  const run = <T>(procedure: VmProcedureCore<T>): Steps<T> =>
+    call<T>((done) => vms.run(procedure, done));
+  function* protect(vm: string, guard: Guarded): Steps<void> {
     const { volumes } = vms;
     const spec = knowledge.specOf(vm);
     if (spec && volumes) yield* call<void>((done) => volumes.refuseUnsafeReplicas(vm, spec, done));
-    yield* call<void>((done) => vms.run(new SetProtection(vm, true, knowledge), done));
+    yield* run(new SetProtection(vm, true, knowledge, guard));
   }
   return {
     list: async (options) => {
+      refuseUnknownOptions(options, ['current', ...CALL_OPTION_NAMES]);
       if (options?.current)
         await calls.begin<void>((done) => vms.listings.makeCurrent(done), options);
       return toPromise((done) => vms.listings.vms(done));
     },
-    define: (vm, spec, options) => {
-      const autostart = spec !== null && options?.autostart === true;
-      return runGuarded(
-        'define',
-        vm,
-        { ...options },
-        (guard) => new Define(vm, acceptSpec(spec, knowledge), knowledge, { autostart, ...guard }),
-      );
-    },
-    start: (vm, options) => {
-      const { host, stateIsLost } = options ?? {};
-      const consent = { stateIsLost: stateIsLost === true };
-      return runGuarded(
-        'start',
-        vm,
-        { ...options },
-        (guard) => new Start(vm, host ?? undefined, knowledge, { ...consent, ...guard }),
-      );
-    },
-    stop: (vm, options) => {
-      const copy = { ...options };
-      return runGuarded(
-        'stop',
-        vm,
-        copy,
-        (guard) => new Stop(vm, { ...copy, ...guard }, knowledge),
-      );
-    },
-    protect: (vm) =>
-      calls.begin((done) => runStepsWithoutClock(protect(validateGuestName(vm)), done)),
-    unprotect: (vm) => run(() => new SetProtection(validateGuestName(vm), false, knowledge)),
+    define: (vm, spec, options) =>
+      runGuarded('define', vm, options, ({ autostart, ifHeld }) => {
+        const terms = { autostart: spec !== null && autostart === true, ...(ifHeld && { ifHeld }) };
+        return run(new Define(vm, acceptSpec(spec, knowledge), knowledge, terms));
+      }),
+    start: (vm, options) =>
+      runGuarded('start', vm, options, ({ host, stateIsLost, ifHeld }) => {
+        const terms = { stateIsLost: stateIsLost === true, ...(ifHeld && { ifHeld }) };
+        return run(new Start(vm, host ?? undefined, knowledge, terms));
+      }),
+    stop: (vm, options) =>
+      runGuarded('stop', vm, options, (accepted) => run(new Stop(vm, accepted, knowledge))),
+    protect: (vm, options) => runGuarded('protect', vm, options, (guard) => protect(vm, guard)),
+    unprotect: (vm, options) =>
+      runGuarded('unprotect', vm, options, (guard) =>
+        run(new SetProtection(vm, false, knowledge, guard)),
+      ),
     survival: (names) => vms.survivalOf(names, members()),
   };
 }

@@ -123,7 +123,10 @@ function guestHandleOf(
   qemu: QemuBinary,
   network: Partial<NetworkSettings>,
 ): GuestHandle {
-  if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
+  if (spec.kind === 'memory') {
+    const { memoryBytes, dirtyBytesPerSec } = spec;
+    return memoryGuest({ name: vm, memoryBytes, dirtyBytesPerSec });
+  }
   const { args, sharedDisks, mayCreateTpm = false } = spec;
   return qemuGuest({ name: vm, qemu, args, network, sharedDisks, mayCreateTpm, isForeign: true });
 }

@@ -396,7 +396,9 @@ export class VmSubsystem {
         const definition = this.#definitions.get(vm);
         assert(definition !== null, 'only a defined VM is protected');
         const wantsProtection = action.isWanted || undefined;
-        return this.#definitions.put(vm, { ...definition, wantsProtection }, done);
+        return this.#definitions.put(vm, { ...definition, wantsProtection }, done, {
+          ifHeld: action.ifHeld,
+        });
       }
       case 'recordStop':
         return endReports

@@ -7,6 +7,7 @@ import type { AdminRpcs, admin } from '#wire';
 import type { Encodable } from '../../actors/admin-wire/messages.ts';
 import { migrationToWire, progressToWire } from '../../actors/admin-wire/migration-wire.ts';
 import { actorsOf } from '../../actors/assembly/node-actors.ts';
+import { specWithoutSecrets } from '../../actors/definitions/secrets.ts';
 import { validateGuestName } from '../../actors/options/accept.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GuestHandle, GuestStatus, LinkMode } from '../../api.ts';
@@ -35,7 +36,13 @@ import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
 import type { MethodName, Reply, Request } from './methods.ts';
-import { forecastToWire, goalFromWire, rulesFromWire, specFromWire } from './plan-wire.ts';
+import {
+  drainOptionsFromWire,
+  forecastToWire,
+  goalFromWire,
+  rulesFromWire,
+  specFromWire,
+} from './plan-wire.ts';
 import { answerRecovery, type RecoveryService } from './recovery.ts';
 import { answerChangeSetting, answerListSettings } from './settings.ts';
 import { statusToWire } from './status-wire.ts';
@@ -197,7 +204,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     },
     setDrained: ({ host, isDrained, goal }) =>
       isDrained
-        ? node.maintenance.drain(host, goal ? goalFromWire(goal) : {})
+        ? node.maintenance.drain(host, goal ? drainOptionsFromWire(goal) : {})
         : node.maintenance.reopen(host),
     listStoppedVms: async ({ host }) => {
       const { vms, calls } = actorsOf(node);
@@ -205,9 +212,11 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       return { names: stoppedVmsTiedTo(host, vms.knowledge) };
     },
     prepareShutdown: ({ isPowerOff }) => node.maintenance.prepareShutdown({ isPowerOff }),
-    listDefinedVms: async () => ({
-      json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
-    }),
+    listDefinedVms: async () => {
+      const defined = [...(await node.vms.list()), ...(await node.domains.list())];
+      const shown = defined.map((each) => ({ ...each, spec: specWithoutSecrets(each.spec) }));
+      return { json: JSON.stringify(shown) };
+    },
     listLocalDomains: async () => ({
       names: await node.domains.local(),
       unmanaged: await node.domains.local('unmanaged'),

@@ -1,4 +1,5 @@
 /** Converts placement plans between the node's types and the admin service's messages. */
+
 import { type admin, dwcp } from '#wire';
 import {
   defaultMessage,
@@ -9,6 +10,7 @@ import {
 } from '../../actors/admin-wire/messages.ts';
 import { problemFromWire } from '../../actors/admin-wire/migration-wire.ts';
 import type {
+  DrainOptions,
   GroupMoves,
   HostRefusal,
   HostVerdict,
@@ -26,6 +28,12 @@ export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): Pla
   const unset: Record<string, unknown> = defaultMessage(dwcp.AdminPlanGoal);
   const givenOptions = Object.entries(options).filter(([name, value]) => value !== unset[name]);
   return narrowToUnions({ type, subject, ...Object.fromEntries(givenOptions) });
+}
+
+/** A drain arrives as the goal of its evacuation, and keeps only the options that outlast the plan. */
+export function drainOptionsFromWire(wire: admin.PlanGoal): DrainOptions {
+  const { type, subject, withinMs, hold, cutoverAt, ...options } = goalFromWire(wire);
+  return options;
 }
 
 export async function migrationsFromWire({

@@ -41,7 +41,7 @@ export async function answerRecovery(
   const order = recoveryRequestSchema.safeParse(readJson(json)).data;
   switch (order?.type) {
     case 'recover':
-      return node.recovery.recover(operator, order);
+      return node.recovery.recover(operator, { isDryRun: order.isDryRun });
     case 'backup':
       return node.recovery.backup();
     case 'restore':

@@ -1,6 +1,8 @@
 /** `memoryGuest`. Importing the library does not load its driver; starting a node does. */
+
 import { z } from 'zod';
 import type { Guest, GuestHandle } from '../../ports/hypervisor.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 import { integerInRange, numberInRange } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
@@ -36,7 +38,10 @@ export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
     kind: 'memory',
     name,
     memoryBytes,
-    check: () => validateInput(optionsSchema, 'the options', options),
+    check() {
+      refuseUnknownOptions(options, ['name', ...Object.keys(optionsSchema.shape)]);
+      validateInput(optionsSchema, 'the options', options);
+    },
     async open({ dataDir }) {
       const { launchGuestProcess } = await import('./memory-guest.ts');
       const launch = { dataDir, name, sizeBytes: memoryBytes, flags };

@@ -257,7 +257,7 @@ export type VmAction =
       readonly spec: VmSpec | null;
       readonly autostart?: true;
     } & Guarded)
-  | { readonly type: 'putProtection'; readonly isWanted: boolean }
+  | ({ readonly type: 'putProtection'; readonly isWanted: boolean } & Guarded)
   /** Durably records on this host that an operator has stopped the VM. */
   | { readonly type: 'recordStop'; readonly epoch: number }
   /** Proposes a command to the replicated log. Fails if the log refuses it. */

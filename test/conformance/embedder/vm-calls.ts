@@ -32,6 +32,45 @@ async function ownerOf(node: DwcpNode, vm: string): Promise<string | null | unde
 
 export const vmCallCases: readonly EmbedderCase[] = [
   {
+    name: 'every call refuses an unknown option, and a guard that is undefined',
+    async run(cluster) {
+      const [a, b] = nodesOf(cluster);
+      const notes = a.documents('notes', { parse: String });
+      type Call = (options: object) => Promise<unknown>;
+      const guardedCalls: readonly Call[] = [
+        (options) => notes.put('a', 'x', options),
+        (options) => notes.delete('a', options),
+        (options) => a.commit([notes.write('a', 'x')], options),
+        (options) => a.vms.define('web', SPEC, options),
+        (options) => a.vms.start('web', options),
+        (options) => a.vms.stop('web', options),
+        (options) => a.vms.protect('web', options),
+        (options) => a.vms.unprotect('web', options),
+        (options) => a.migrate('web', { to: b.id, ...options }).done,
+      ];
+      const otherCalls: readonly Call[] = [
+        (options) => notes.get('a', options),
+        (options) => notes.list(options),
+        (options) => a.ready(options),
+        (options) => a.vms.list(options),
+        (options) => a.checkMove('web', { to: b.id, ...options }),
+        (options) => a.cancel('id', options),
+        (options) => a.claim('web', 'ann', options),
+        (options) => a.streams.open(b.id, 'name', options),
+        (options) => a.state.publish('name', new Uint8Array(1), { to: [b.id], ...options }),
+        (options) => a.placement.propose({ type: 'evacuate', subject: b.id, ...options }),
+        (options) => a.maintenance.drain(b.id, options),
+        (options) => a.maintenance.prepareShutdown(options),
+        (options) => a.recovery.recover('ann', options),
+      ];
+      const code = 'ERR_DWCP_USAGE';
+      for (const call of [...guardedCalls, ...otherCalls])
+        await assert.rejects(call({ lease: 1 }), { code, message: /"lease"/ });
+      for (const call of guardedCalls)
+        await assert.rejects(call({ ifHeld: undefined }), { code, message: /ifHeld is undefined/ });
+    },
+  },
+  {
     name: 'the holder of a lease defines, starts, migrates and stops a VM anywhere, and its predecessor cannot',
     run: withVm(async (cluster) => {
       const [a, b, c] = nodesOf(cluster);
@@ -49,6 +88,8 @@ export const vmCallCases: readonly EmbedderCase[] = [
       await assert.rejects(a.migrate('web', { to: b.id, ...late }).done, LOST);
       await assert.rejects(a.vms.stop('web', { force: true, ...late }), LOST);
       await assert.rejects(a.vms.define('web', null, late), LOST);
+      await assert.rejects(a.vms.protect('web', late), LOST);
+      await assert.rejects(a.vms.unprotect('web', late), LOST);
       assert.equal(c.guests()[0]?.state, 'running');
 
       await b.migrate('web', { to: a.id, ifHeld }).done;

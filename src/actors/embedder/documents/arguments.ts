@@ -7,7 +7,12 @@ import { isNodeId } from '../../../util/input/name.ts';
 import { callable, described } from '../../../util/input/schemas.ts';
 import { validateInput } from '../../../util/input/validate.ts';
 import { utf8Length } from '../../../util/utf8.ts';
-import { CALL_OPTIONS, GUARD_OPTIONS, validateCallOptions } from '../call-options.ts';
+import {
+  CALL_OPTIONS,
+  GUARD_OPTIONS,
+  refuseUndefinedGuard,
+  validateCallOptions,
+} from '../call-options.ts';
 import { PreparedWrite } from './calls.ts';
 import { transactionTooLargeError } from './errors.ts';
 
@@ -34,7 +39,7 @@ const conditionSchema = z.strictObject({ ifRevision: revision.optional() });
 const commitOptionsSchema = z.strictObject(GUARD_OPTIONS);
 const writeOptionsSchema = conditionSchema.extend(GUARD_OPTIONS);
 
-const listOptionsSchema = z.object({ prefix, ...CALL_OPTIONS }, 'an object');
+const listOptionsSchema = z.strictObject({ prefix, ...CALL_OPTIONS });
 const watchOptionsSchema = z.strictObject({
   prefix,
   after: z.int('the "at" of a change, or a revision').min(0).optional(),
@@ -64,6 +69,7 @@ export function validateReadOptions(options: unknown): CallOptions {
 export function validateWriteOptions(
   options: unknown = {},
 ): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
+  refuseUndefinedGuard(options);
   const accepted = validateInput(writeOptionsSchema, 'the options of a write', options);
   const { ifRevision = null, ifHeld = null, signal, timeoutMs = DEFAULT_TIMEOUT_MS } = accepted;
   return { ifRevision, ifHeld, signal, timeoutMs };
@@ -82,6 +88,7 @@ export function validateTransaction(writes: unknown): readonly PreparedWrite[] {
 export function validateCommitOptions(
   options: unknown = {},
 ): CallOptions & { ifHeld: Lease | null } {
+  refuseUndefinedGuard(options);
   const accepted = validateInput(commitOptionsSchema, 'the options of a commit', options);
   const { ifHeld = null, signal, timeoutMs = DEFAULT_TIMEOUT_MS } = accepted;
   return { ifHeld, signal, timeoutMs };

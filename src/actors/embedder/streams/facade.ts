@@ -1,10 +1,12 @@
 /** `node.streams`: checks the embedder's arguments, and passes its requests to the actor. */
+
 import type { Writable } from 'node:stream';
 import type { StartNodeOptions, Streams } from '../../../api.ts';
 import type { LocalStreamEndpoint, StreamsInput } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import { formatValue } from '../../../util/input/invalid.ts';
+import { refuseUnknownOptions } from '../../../util/input/options.ts';
 import { callable, nodeId } from '../../../util/input/schemas.ts';
 import { validateInput } from '../../../util/input/validate.ts';
 import { onAbortOrTimeout } from '../../../util/pending-calls.ts';
@@ -75,7 +77,7 @@ export class EmbedderStreams {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const peer = validateInput(nodeId, 'the host of a stream', host);
     validateInput(streamName, 'the name of a stream', name);
-    const options = validateCallOptions(rawOptions);
+    const options = validateCallOptions(rawOptions, undefined, ['header']);
     const header = rawOptions?.header === undefined ? undefined : encodeHeader(rawOptions.header);
     if (peer === this.#settings.id) {
       throw new DwcpError('ERR_DWCP_USAGE', `${peer} cannot open a stream to itself`, {
@@ -106,6 +108,7 @@ export class EmbedderStreams {
   #registerAcceptor(name: string, handler: StreamHandler, options: unknown): () => void {
     validateInput(streamName, 'the name of a stream', name);
     validateInput(callable, 'the handler of a stream', handler);
+    refuseUnknownOptions(options, ['signal']);
     const { signal } = validateCallOptions(options);
     if (signal?.aborted) return () => {};
     const previousAcceptor = this.#acceptors.get(name);

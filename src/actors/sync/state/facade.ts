@@ -2,6 +2,7 @@
  * The public API for sending large named blobs ("states") to other hosts. It validates arguments,
  * and wraps the file store and the transfer actor in promises.
  */
+
 import {
   type PublishOptions,
   SHARED_STATE_LIMITS,
@@ -16,11 +17,13 @@ import {
 import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { refuseUnknownOptions } from '../../../util/input/options.ts';
 import { nodeId } from '../../../util/input/schemas.ts';
 import { validateInput } from '../../../util/input/validate.ts';
 import { type CallOptions, PendingCalls } from '../../../util/pending-calls.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
+import { CALL_OPTION_NAMES } from '../../embedder/call-options.ts';
 import { handlerFailedError } from '../../embedder/guarded.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnHostWatchingActor } from '../../membership/actor-body.ts';
@@ -65,6 +68,7 @@ export class SharedStateFacade implements SharedState {
     assert(this.#spawnedActor !== null, 'a running node has spawned its protocols');
     const { actor, dependencies } = this.#spawnedActor;
     const state = validateStateName({ origin: dependencies.self, name });
+    refuseUnknownOptions(options, ['to', 'onProgress', ...CALL_OPTION_NAMES]);
     const to = validateReceivers(options?.to, dependencies);
     validateStateBytes(name, bytes);
     if (this.#namesBeingPublished.has(name))

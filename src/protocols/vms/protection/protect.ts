@@ -1,5 +1,6 @@
 /** `dwcp vm protect` and `unprotect`. They only mark the definition, and the owner's lease follows. */
 
+import type { Guarded } from '../../../ports/lease.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { undefinedVmError } from '../errors.ts';
 import {
@@ -25,11 +26,13 @@ const CONFLICTS_MAX = 3;
 
 export class SetProtection extends Procedure<Phase, void> {
   readonly #isWanted: boolean;
+  readonly #guard: Guarded;
   #conflicts = 0;
 
-  constructor(vm: string, isWanted: boolean, knowledge: HostKnowledge) {
+  constructor(vm: string, isWanted: boolean, knowledge: HostKnowledge, { ifHeld }: Guarded = {}) {
     super(vm, knowledge, TRANSITIONS);
     this.#isWanted = isWanted;
+    this.#guard = ifHeld === undefined ? {} : { ifHeld };
   }
 
   /** A domain's host rewrites its definition after each start and edit. */
@@ -73,6 +76,10 @@ export class SetProtection extends Procedure<Phase, void> {
     const { vm, knowledge } = this;
     if (knowledge.specOf(vm) === null) return this.fail(undefinedVmError(vm));
     if (knowledge.isProtectionWanted(vm) === this.#isWanted) return this.succeed();
-    return this.enter('writing', { type: 'putProtection', isWanted: this.#isWanted });
+    return this.enter('writing', {
+      type: 'putProtection',
+      isWanted: this.#isWanted,
+      ...this.#guard,
+    });
   }
 }
