@@ -34,7 +34,8 @@ function requestSnapshot(state: ReplicaState): void {
   state.pendingSnapshotIndex = index;
   const term = state.log.termAt(index);
   assert(term !== null, 'the entry passed to the state machine is in the log');
-  state.emit({ type: 'takeSnapshot', index, term, configuration: state.configurations.at(index) });
+  const configuration = state.configurations.at(index);
+  state.emit({ type: 'takeSnapshot', index, term, configuration });
 }
 
 export function onApplied(state: ReplicaState, index: LogIndex): void {

@@ -6,7 +6,8 @@ import { isOneTypoApart } from './typos.ts';
 /** A misspelt guard or limit would otherwise be ignored. Absent options pass. */
 export function refuseUnknownOptions(options: unknown, known: readonly string[]): void {
   if (options === undefined || options === null) return;
-  if (typeof options !== 'object') throw invalidValueError('the options', options, 'an object');
+  if (typeof options !== 'object')
+    throw invalidValueError('the options of the call', options, 'an object');
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown === undefined) return;
   throw new DwcpError('ERR_DWCP_USAGE', `there is no option ${formatValue(unknown)}`, {
