@@ -9,6 +9,8 @@ export class MigrationJob {
   /** Set once libvirtd has closed the connection, and so has lost the job. */
   connectionLossError: DwcpError | null = null;
   onLost: (error: DwcpError) => void = () => {};
+  /** An operator has paused the VM since the job began. */
+  isVmSuspended = false;
   readonly #keeperProcessLabel: string;
   #isStartingKeeper = false;
   #isEnded = false;

@@ -306,6 +306,9 @@ export class DomainOutgoing implements OutgoingMigration {
           else answer(effect.tag)(performOutcome);
         });
       }
+      case 'suspended':
+        job.isVmSuspended = true;
+        return;
       case 'performed':
         return this.#options.onWritten();
       case 'readToEnd':

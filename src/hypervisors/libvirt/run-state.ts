@@ -35,12 +35,14 @@ const QEMU_EXIT_POLLS_MAX = 100;
 
 export function rollBackMigration(domain: Domain, record: OutgoingDomainRecord): Steps<void> {
   const { id, host } = domain;
-  return runOperationMachine(domain, new MigrationRollback(record.wasRunning), {
+  const rollback = new MigrationRollback(record.wasRunning, domain.job?.isVmSuspended);
+  return runOperationMachine(domain, rollback, {
     ...statePollingOperations(domain),
     thaw: synchronousOperation(domain, () => domain.thaw()),
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
     endJob: (done) => domain.run(endJob(host, id.name, domain.job), done),
     resume: (done) => domain.ask<void>((libvirt, next) => libvirt.resume(id, next), done),
+    suspend: (done) => domain.ask<void>((libvirt, next) => libvirt.suspend(id, next), done),
     resumeAsleep: (done) => domain.execute('cont', {}, done),
     restoreSettings: (done) => domain.run(restoreMigrationSettings(domain, record), done),
     forget: synchronousOperation(domain, () => {

@@ -22,6 +22,8 @@ export type RollbackOperation =
   | 'resume'
   /** Sends `cont`, because libvirt refuses to resume a domain that sleeps. It sleeps on. */
   | 'resumeAsleep'
+  /** Pauses the VM again, because libvirt resumes it when Perform fails. */
+  | 'suspend'
   | 'restoreSettings'
   | 'forget';
 
@@ -35,7 +37,8 @@ const TRANSITIONS: Transitions<RollbackOperation | 'start'> = {
   endJob: ['checkJob'],
   checkJob: ['wait', 'readState'],
   wait: ['checkJob'],
-  readState: ['resume', 'resumeAsleep', 'restoreSettings', 'wait'],
+  readState: ['resume', 'resumeAsleep', 'suspend', 'restoreSettings', 'wait'],
+  suspend: ['restoreSettings', 'wait'],
   resumeAsleep: ['restoreSettings', 'wait'],
   resume: ['restoreSettings', 'wait'],
   restoreSettings: ['forget', 'wait'],
@@ -52,10 +55,12 @@ export class MigrationRollback implements Machine<Input, Effect> {
     'start',
   );
   readonly #wasRunning: boolean;
+  readonly #isSuspended: boolean;
   #refusedCallCount = 0;
 
-  /** A VM that did not run before its migration stays paused. */
-  constructor(wasRunning: boolean) {
+  /** A VM that did not run before its migration stays paused, as does one that an operator suspended during it. */
+  constructor(wasRunning: boolean, isSuspended = false) {
+    this.#isSuspended = isSuspended;
     this.#wasRunning = wasRunning;
   }
 
@@ -86,12 +91,15 @@ export class MigrationRollback implements Machine<Input, Effect> {
         return this.#startOperation(outcome.value === true ? 'wait' : 'readState');
       case 'readState': {
         const { state, pausedBy } = outcome.value as DomainState;
+        if (this.#isSuspended)
+          return this.#startOperation(state === 'running' ? 'suspend' : 'restoreSettings');
         if (this.#wasRunning && state === 'asleep') return this.#startOperation('resumeAsleep');
         const shouldResume = this.#wasRunning && pausedBy === 'migration';
         return this.#startOperation(shouldResume ? 'resume' : 'restoreSettings');
       }
       case 'resume':
       case 'resumeAsleep':
+      case 'suspend':
         return this.#startOperation('restoreSettings');
       case 'restoreSettings':
         return this.#startOperation('forget');

@@ -3,14 +3,15 @@
  * pause the VM themselves. Any other order than this one hangs libvirtd, or runs the VM twice:
  *
  * 1. Note whether the VM runs, for the agent that may have to resume it.
- * 2. Perform, until it returns. Before that, a broken stream resumes the VM.
+ * 2. Perform, until it returns. Before that, a broken stream resumes the VM. libvirt calls every
+ *    pause the migration's by now, so QEMU is asked whether it was a `virsh suspend`.
  * 3. Freeze QEMU.
  * 4. Ask for the state on the job's own connection. An answer proves that the job, which blocks
  *    `virsh resume`, lasted until the freeze.
  */
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { unreachable } from '../../util/assert.ts';
-import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
@@ -23,7 +24,7 @@ import {
   vmStillRunningError,
 } from '../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
-import type { MigrationInfo } from '../vmm/status.ts';
+import { type MigrationInfo, runStateOf } from '../vmm/status.ts';
 import type { DomainDisk } from './disks/domain-disks.ts';
 import { unknownOverlayError } from './disks/unknown-overlays.ts';
 import { DomainPrecopyRounds } from './rounds.ts';
@@ -67,7 +68,8 @@ const TRANSITIONS: Transitions<Phase> = {
   closed: [],
 };
 
-export type DomainSourceTag = Phase | ThrottleTag | 'watch' | 'sample' | 'lift';
+type PauseTag = 'watch' | 'pauseCause' | 'recordingSuspend';
+export type DomainSourceTag = Phase | ThrottleTag | PauseTag | 'sample' | 'lift';
 type Tag = DomainSourceTag;
 type PendingRequest = 'round' | 'stopAndCopy' | 'freezeForSwitchover';
 
@@ -85,6 +87,8 @@ export type DomainSourceEffect =
   /** Calls on the job's connection. */
   | { readonly type: 'readState' | 'perform'; readonly tag: Tag }
   | { readonly type: 'recordRunning'; readonly tag: Tag; readonly wasRunning: boolean }
+  /** An operator has paused the VM, which libvirt would undo if the migration failed. */
+  | { readonly type: 'suspended' }
   /** QEMU may be frozen from now on. */
   | { readonly type: 'performed' };
 
@@ -176,8 +180,7 @@ export class DomainSource {
 
   #onTimer(tag: Tag): Effects {
     if (tag === 'renewal') return this.#throttle.renew();
-    const needsPolls =
-      this.#pendingRequest !== 'stopAndCopy' || (tag === 'watch' && this.#throttle.isOn);
+    const needsPolls = tag === 'watch' || this.#pendingRequest !== 'stopAndCopy';
     if (!this.#phases.is('performing') || this.#isPausedByMigration || !needsPolls) return [];
     return [tag === 'watch' ? { type: 'readState', tag } : execute(tag, 'query-migrate')];
   }
@@ -193,6 +196,10 @@ export class DomainSource {
         return outcome.ok || !isPerforming ? [] : this.#fail(outcome.error);
       case 'watch':
         return isPerforming ? this.#onPausePollReply(outcome, nowUs) : [];
+      case 'pauseCause':
+        return outcome.ok && runStateOf(outcome.value) === 'paused' ? this.#onSuspended() : [];
+      case 'recordingSuspend':
+        return outcome.ok ? [] : this.#fail(outcome.error);
       case 'sample': {
         if (!isPerforming) return [];
         const isInRound = this.#pendingRequest === 'round';
@@ -210,7 +217,21 @@ export class DomainSource {
     this.#isPausedByMigration = state.ok && (state.value as DomainState).pausedBy === 'migration';
     if (!this.#isPausedByMigration) return [this.#nextPausePoll()];
     const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
-    return [{ type: 'readToEnd' }, ...this.#throttle.lift(), ...report];
+    // Nothing waits for the answer, because QEMU may give none until its stream has been read.
+    const askCause = this.#wasRunning ? [execute<Tag>('pauseCause', 'query-status')] : [];
+    return [{ type: 'readToEnd' }, ...askCause, ...this.#throttle.lift(), ...report];
+  }
+
+  /** A switchover has a run state of its own, so `paused` is an operator's doing. */
+  #onSuspended(): Effects {
+    this.#wasRunning = false;
+    const effects: Effects = [
+      { type: 'suspended' },
+      { type: 'recordRunning', tag: 'recordingSuspend', wasRunning: false },
+    ];
+    if (this.#phases.is('performing')) return effects;
+    // The destination may already have been told to resume the VM.
+    return [...effects, ...this.#fail(lateSuspendError(this.#vm))];
   }
 
   /** QEMU pauses the VM only when little is left to send, so until then fewer polls will do. */
@@ -227,14 +248,12 @@ export class DomainSource {
   #advance(answer: unknown, nowUs: number): Effects {
     switch (this.#phases.current) {
       case 'checking': {
-        const { state } = answer as DomainState;
+        const { state, pausedBy } = answer as DomainState;
         const wasRunning = state === 'running' || state === 'asleep';
         this.#wasRunning = wasRunning;
-        return this.#enter('recordingRunning', {
-          type: 'recordRunning',
-          tag: 'recordingRunning',
-          wasRunning,
-        });
+        const record = { type: 'recordRunning', tag: 'recordingRunning', wasRunning } as const;
+        const effects = this.#enter('recordingRunning', record);
+        return pausedBy === 'migration' ? [{ type: 'suspended' }, ...effects] : effects;
       }
       case 'recordingRunning': {
         // A low limit keeps QEMU copying until dwcp, which knows the link, decides to switch over.
@@ -296,6 +315,11 @@ export class DomainSource {
         : requestFailed(this.#pendingRequest, error),
     ];
   }
+}
+
+function lateSuspendError(vm: string): DwcpError {
+  const what = `"${vm}" was paused just before its switchover`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'It stays paused. Migrate it again.' });
 }
 
 function setDowntimeLimit(tag: Tag, ms: number): QemuProcessEffect<Tag> {

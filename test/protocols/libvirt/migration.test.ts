@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { RoundReport } from '../../../src/ports/hypervisor.ts';
 import { DomainArrival } from '../../../src/protocols/libvirt/arrival.ts';
 import { disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import {
@@ -57,7 +58,7 @@ function performing(request: 'round' | 'stopAndCopy', disksXml = '') {
 
 test("a domain is never frozen for switchover before libvirt's Perform phase has returned", () => {
   const { next, answer } = performing('round');
-  assert.deepEqual(answer('watch', PAUSED), ['readToEnd', 'round true']);
+  assert.deepEqual(answer('watch', PAUSED), ['readToEnd', 'execute', 'round true']);
   assert.deepEqual(next({ type: 'stopAndCopy' }), []);
   assert.throws(
     () => next({ type: 'freezeForSwitchover' }),
@@ -151,6 +152,37 @@ test("an abort does not undo an operator's pause", () => {
   assert.doesNotMatch(story(new MigrationRollback(false), { readState: [PAUSED] }), /resume/);
   const byUser = { state: 'paused', pausedBy: 'user' };
   assert.doesNotMatch(story(new MigrationRollback(true), { readState: [byUser] }), /resume/);
+});
+
+test('a domain that is suspended during its migration arrives paused, and no other does', () => {
+  for (const request of ['round', 'stopAndCopy'] as const)
+    for (const status of ['paused', 'finish-migrate', 'postmigrate']) {
+      const { source, next, answer } = performing(request);
+      const isSuspended = status === 'paused';
+      assert.deepEqual(next({ type: 'timer', tag: 'watch' }), ['readState']);
+      answer('watch', PAUSED);
+      const effects = answer('pauseCause', { status });
+      assert.deepEqual(effects, isSuspended ? ['suspended', 'recordRunning'] : []);
+      if (request === 'round') next({ type: 'stopAndCopy' });
+      const outcome = succeeded(undefined);
+      const report = source.step({ type: 'answer', tag: 'performing', outcome, nowUs: 0 }).at(-1);
+      assert.ok(report?.type === 'done' && report.outcome.ok);
+      assert.equal((report.outcome.value as RoundReport).staysPaused, isSuspended);
+    }
+});
+
+test('a suspend that is noticed only after the last copy aborts the migration', () => {
+  const { answer } = performing('stopAndCopy');
+  answer('watch', PAUSED);
+  answer('performing');
+  const effects = answer('pauseCause', { status: 'paused' });
+  assert.deepEqual(effects, ['suspended', 'recordRunning', 'fail']);
+});
+
+test('an abort pauses a suspended domain again that libvirt has resumed', () => {
+  const abort = (state: object) => story(new MigrationRollback(true, true), { readState: [state] });
+  assert.match(abort(RUNNING), /readState suspend restoreSettings forget ok$/);
+  assert.match(abort(PAUSED), /readState restoreSettings forget ok$/);
 });
 
 test("the destination reports that the VM never ran only if libvirt's Finish was never sent", () => {
