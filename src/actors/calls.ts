@@ -56,7 +56,7 @@ type PeerCallsMessage =
 interface PeerCallDependencies<Request> {
   readonly links: PeerLinks;
   readonly random: Random;
-  readonly serve: (request: Request, done: Completion<unknown>) => void;
+  readonly serve: (request: Request, done: Completion<unknown>, peer: string) => void;
 }
 
 interface ProgressSubscriber {
@@ -186,7 +186,7 @@ class PeerCallActor<Request extends CallRequest> {
     const served = { type: 'served', id, peer, request } as const;
     const done = context.completion<unknown>((outcome) => ({ ...served, outcome }));
     context.effect(() =>
-      callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer), done),
+      callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer, peer), done),
     );
   }
 

@@ -2,7 +2,7 @@
 
 import type { MigratedKind } from './guest-kinds.ts';
 import type { Launch } from './vmm/launch-data.ts';
-import type { LoggedVolumes } from './volumes.ts';
+import type { LoggedVolumes, SourceFiles } from './volumes.ts';
 
 /** `L` is the launch data of the VM's kind. Launch data that enters a host is parsed by its kind. */
 export interface GuestDescription<L extends Launch = Launch> {
@@ -19,8 +19,10 @@ export interface GuestDescription<L extends Launch = Launch> {
   readonly launch: L;
   /** The disks that are copied with the VM. Absent means none. */
   readonly disks?: readonly DiskDescription[];
-  /** Added by the destination itself, if disks are copied. */
+  /** Added by the destination itself. */
   readonly logged?: LoggedVolumes | undefined;
+  /** Added by the destination itself. */
+  readonly source?: SourceFiles | undefined;
 }
 
 /** A disk that a migration copies. */

@@ -15,7 +15,6 @@ import type { DiskHost } from './vmm/disk-host.ts';
 import { absolutePathSchema } from './vmm/disk-parameters.ts';
 import { launchSchema } from './vmm/launch-data.ts';
 import type { StoredSpec } from './vms.ts';
-import type { UsedVolume } from './volumes.ts';
 import type { MigrationWarnings } from './warnings.ts';
 
 const FILES_MAX = 256;
@@ -119,9 +118,9 @@ export interface StoppedVmHost {
 export interface NamedVmFile extends Pick<VmFile, 'name' | 'file' | 'use'> {
   /** Null if QEMU would go by the image's header. */
   readonly format: string | null;
+  /** The VM starts without it. */
+  readonly isOptional?: boolean;
 }
-
-export type UsedFile = Pick<UsedVolume, 'vm' | 'file'>;
 
 type Definition = StoppedVm['definition'];
 
@@ -132,8 +131,8 @@ export interface StoppedVmDriver<D extends Definition = Definition> {
   filesOf(definition: D, writtenFiles: readonly string[]): Promise<readonly NamedVmFile[]>;
   /** Rejects unless the allow list permits the definition, and new images at these paths. */
   admit(name: string, definition: D, images: readonly string[]): Promise<void>;
-  /** What libvirt's other domains write to, including those that the cluster does not manage. */
-  filesOfOthers?(name: string): Promise<readonly UsedFile[]>;
+  /** Rejects unless this host has what a start needs, with the files in `leftOut`. Returns warnings. */
+  requireNeeds?(definition: D, leftOut: readonly string[]): Promise<readonly string[]>;
   /** Replaces what an earlier stay of the VM has left in libvirt. */
   define?(name: string, definition: D): Promise<void>;
   /** Adds the snapshots. It deletes none, because it may be repeated after the source has lost its own. */

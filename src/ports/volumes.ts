@@ -4,8 +4,11 @@ import type { Completion } from '../util/errors.ts';
 import type { Parsed } from '../util/input/json.ts';
 import type { Steps } from '../util/steps.ts';
 import type { Clock } from './clock.ts';
+import type { FileFingerprint } from './file-content.ts';
 
 export const VOLUMES_MAX = 512;
+/** It must fit into one message between hosts. */
+export const PACKED_NVRAM_BYTES_MAX = 600_000;
 export const STORAGE_ISSUED_NAMES_MAX = 32;
 
 const text = z.string().max(1024);
@@ -89,8 +92,10 @@ export interface VolumeInspector {
    * drbd0, and its quorum is off". Null if dwcp knows of no such replication.
    */
   findReplicationFlaw?(file: string, done: Completion<string | null>): void;
-  /** The disks and backing files of all domains of this host's libvirt, managed or not. */
-  domainFiles?(): readonly DomainFile[];
+  /** The files of all domains of this host's libvirt, managed or not. */
+  readonly domainFiles?: (done: Completion<readonly DomainFile[]>) => void;
+  /** Absent if all hosts have the same files, as in simulations. */
+  readonly contents?: FileContents;
 }
 
 export interface RememberedFileIdentity {
@@ -98,9 +103,44 @@ export interface RememberedFileIdentity {
   readonly probe: string | null;
 }
 
+/**
+ * The VM writes to a `disk`, its `nvram` and its `tpm`, and only reads the rest. A `medium` is a disc
+ * or a read-only disk, and `boot` a kernel or a configuration such as Ignition's.
+ */
+export type FileRole =
+  | 'disk'
+  | 'nvram'
+  | 'tpm'
+  | 'medium'
+  | 'backing'
+  | 'boot'
+  | 'firmware'
+  | 'snapshotDisk'
+  | 'snapshotMemory';
+
 export interface DomainFile {
   readonly vm: string;
   readonly file: string;
+  readonly role: FileRole;
+  readonly format: string;
+}
+
+/** What the files of a domain contain. */
+export interface FileContents {
+  /** Those that the image's header names, nearest first. */
+  backingFilesOf(file: string, done: Completion<readonly string[]>): void;
+  /** A large file is only sampled. Null if the file cannot be read. */
+  fingerprint(file: string, done: Completion<FileFingerprint | null>): void;
+  /** Whether this host's file provably has other content. */
+  differs(file: string, content: FileFingerprint, done: Completion<boolean>): void;
+  /** Compressed. Fails unless the file is the NVRAM of that domain. */
+  readNvram(vm: string, file: string, done: Completion<Uint8Array>): void;
+}
+
+/** What a destination may ask of the host that its VM comes from. */
+export interface SourceFiles {
+  /** Compressed. */
+  readNvram(file: string, done: Completion<Uint8Array>): void;
 }
 
 export type IdentifiedVolume = Parsed<typeof identifiedVolumeSchema>;

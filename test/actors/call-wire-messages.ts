@@ -58,6 +58,8 @@ export const REQUESTS: Record<CallRequest['type'], fc.Arbitrary<object>> = {
   compareVolumes: fc.record({ volumes: few(query) }),
   identifyTarget: fc.record({ file }),
   findTargetUser: fc.record({ target, except: text }),
+  compareFile: fc.record({ file, samples: name, stamp: fc.option(name), digest: fc.option(name) }),
+  readNvram: fc.record({ vm: name, file }),
 };
 
 export const ANSWERS: Partial<Record<CallRequest['type'], fc.Arbitrary<unknown>>> = {
@@ -85,4 +87,6 @@ export const ANSWERS: Partial<Record<CallRequest['type'], fc.Arbitrary<unknown>>
   ),
   identifyTarget: fc.option(target),
   findTargetUser: fc.option(fc.record({ vm: name, file, isUnreadable: flag })),
+  compareFile: flag,
+  readNvram: bytes,
 };

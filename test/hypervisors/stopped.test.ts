@@ -5,17 +5,17 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { openSnapshotStore } from '../../src/hypervisors/libvirt/real/snapshots.ts';
+import { findStateFiles } from '../../src/hypervisors/libvirt/real/state-files.ts';
 import { StoppedDomainDriver } from '../../src/hypervisors/libvirt/real/stopped-vm.ts';
 import { packSnapshots } from '../../src/hypervisors/libvirt/snapshots.ts';
 import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import { stoppedQemuDriver } from '../../src/hypervisors/qemu/driver/stopped-vm.ts';
 import { realStoppedVmHost } from '../../src/hypervisors/stopped/real/host.ts';
-import { findStateFiles } from '../../src/hypervisors/stopped/real/state-files.ts';
 import { fingerprintOfImage } from '../../src/hypervisors/storage/image-files.ts';
 import { writeRecords } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import type { MigrationRequestOptions } from '../../src/ports/hypervisor.ts';
 import type { Snapshot } from '../../src/ports/libvirt/daemon.ts';
-import type { UsedFile, VmFile } from '../../src/ports/stopped-vm.ts';
+import type { VmFile } from '../../src/ports/stopped-vm.ts';
 import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { selectFiles } from '../../src/protocols/vms/stopped/files.ts';
 import { systemClock } from '../../src/system/clock.ts';
@@ -34,6 +34,8 @@ function create(name: string, content = 'old'): string {
   return file;
 }
 
+type UsedFile = { readonly vm: string; readonly file: string };
+
 interface Scene {
   /** What the file held when the VM last left. */
   readonly left?: string;
@@ -50,10 +52,16 @@ function admit(given: Pick<VmFile, 'file' | 'use'> & Partial<VmFile>, scene: Sce
     ...qemuDriver,
     admit: async () => {},
     filesOf: async () => [{ ...file, format: '' }],
-    filesOfOthers: async () => scene.domains ?? [],
   };
   const drivers = { qemuDriver: driver, libvirtDriver: driver };
-  const host = realStoppedVmHost({ ...imageHost, ...drivers, clock: systemClock() });
+  const listDomainFiles = async () =>
+    (scene.domains ?? []).map((each) => ({ ...each, role: 'tpm' as const, format: 'raw' }));
+  const host = realStoppedVmHost({
+    ...imageHost,
+    ...drivers,
+    listDomainFiles,
+    clock: systemClock(),
+  });
   if (scene.left !== undefined) {
     writeFileSync(file.file, scene.left);
     host.noteDeparture('db', { kind: 'memory' });
@@ -99,7 +107,7 @@ test('arriving state replaces only what its VM has left, unless the operator giv
   await assert.rejects(admit(nvram), refusal);
 });
 
-test('a backing file that is left out must be at the destination, equal and not out of date', async () => {
+test('a read-only file that is left out must be at the destination, equal and not out of date', async () => {
   const file = create('base.raw');
   const base = { file, use: 'readOnly', likeness: await fingerprintOfImage(file) } as const;
   const scene = { options: { diskChoices: { it: 'shared' } } };
@@ -179,13 +187,4 @@ test("a stopped domain's snapshots are defined once, kept if refused, and delete
   assert.deepEqual([listed.length, store.has(uuid)], [2, false]);
   await driver.undefine('db', domain);
   assert.deepEqual(deleted, ['child', 'parent']);
-});
-
-test("libvirt's other domains count as users of their UEFI variables", async () => {
-  const driver = domainDriver({
-    list: (done: Completion<unknown>) => done(succeeded([{ name: 'db' }, { name: 'web' }])),
-    read: (name: string, done: Completion<unknown>) =>
-      done(succeeded({ uuid: name, xml: `<domain><os><nvram>/${name}</nvram></os></domain>` })),
-  });
-  assert.deepEqual(await driver.filesOfOthers('db'), [{ vm: 'web', file: '/web' }]);
 });

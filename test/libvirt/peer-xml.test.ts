@@ -187,6 +187,19 @@ test('a corrupted qcow2 header yields a plain backing file path or none, never a
   );
 });
 
+test("a package's disc is accepted in a read-only drive, and no other file of a package is", async () => {
+  const drive = (device: string, file: string): string =>
+    devices(`<disk type='file' device='${device}'><source file='${file}'/></disk>`);
+  await checkFiles(drive('cdrom', '/usr/share/virtio-win/virtio-win.iso'));
+  for (const [device, file] of [
+    ['disk', '/usr/share/virtio-win/virtio-win.iso'],
+    ['floppy', '/usr/share/virtio-win/drivers.vfd'],
+    ['cdrom', '/usr/share/made-up/script.sh'],
+    ['cdrom', `/usr/share/../..${outside}/a.iso`],
+  ] as const)
+    assert.throws(() => check(drive(device, file)), /does not accept/);
+});
+
 const network = (source: string): string => `<disk type='network'>${source}</disk>`;
 const commandLine = (...args: string[]): string =>
   `<qemu:commandline>${args.map((arg) => `<qemu:arg value='${arg}'/>`).join('')}</qemu:commandline>`;

@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { copyNvramBeside } from '../../src/hypervisors/libvirt/real/shared-nvram.ts';
-import { nvramOf } from '../../src/protocols/libvirt/definition.ts';
+import { nvramOf } from '../../src/protocols/libvirt/files.ts';
 import { withMovedNvramDeclared, withNvram } from '../../src/protocols/libvirt/shared-nvram.ts';
 import { formatXml, parseXml } from '../../src/protocols/libvirt/xml.ts';
 

@@ -6,14 +6,15 @@ import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { noAnswerError } from '../../src/actors/calls.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
-import type { VolumeRequest } from '../../src/actors/volumes/requests.ts';
+import type { FileRequest } from '../../src/actors/volumes/requests.ts';
 import { type AskHosts, refuseTargetVolumesInUse } from '../../src/actors/volumes/target-users.ts';
 import {
   answerVolumeRequest,
   HostVolumes,
   type VolumesDependencies,
 } from '../../src/actors/volumes/volumes.ts';
-import { listDomainDiskFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
+import { listDomainFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
+import { realFileContents } from '../../src/hypervisors/libvirt/real/file-contents.ts';
 import { realImageStore } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import { examineTargets } from '../../src/hypervisors/vmm/disks/target-evidence.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
@@ -29,7 +30,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../src/util/errors.ts';
-import { toPromise } from '../../src/util/promised.ts';
+import { completeFromPromise, toPromise } from '../../src/util/promised.ts';
 import { call, runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
 import { until } from '../util/until.ts';
@@ -37,6 +38,7 @@ import { until } from '../util/until.ts';
 const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-checks-'));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 const real = realVolumeHost();
+const contents = realFileContents(undefined);
 const run = <T>(steps: Steps<T>): Promise<T> =>
   toPromise((done) => runSteps(real.clock, steps, done));
 const LUNS: Readonly<Record<string, string>> = {
@@ -77,7 +79,14 @@ function hostOf(name: string): VolumeInspector {
       if (digests[0] === 'hangs') return done(failed(HANG));
       done(succeeded({ file, offsets, digests }));
     },
-    domainFiles: () => listDomainDiskFiles(path('/run/libvirt/libvirt-sock')),
+    contents: {
+      ...contents,
+      backingFilesOf: (file, done) => done(succeeded(file.endsWith('.qcow2') ? ['/latest'] : [])),
+      fingerprint: (file, done) => contents.fingerprint(path(file), done),
+      differs: (file, content, done) => contents.differs(path(file), content, done),
+    },
+    domainFiles: (done) =>
+      completeFromPromise(() => listDomainFiles(path('/run/libvirt/libvirt-sock')), done),
   };
 }
 
@@ -92,7 +101,7 @@ function domain(file: string, sharedDisks: readonly string[], more = ''): Domain
 }
 
 function askHosts(faults: Readonly<Record<string, DwcpError>> = {}): AskHosts {
-  return function* (hosts: readonly string[], request: VolumeRequest) {
+  return function* (hosts: readonly string[], request: FileRequest) {
     const answers = new Map<string, Outcome<unknown>>();
     for (const host of hosts) {
       const fault = faults[host];
@@ -126,7 +135,7 @@ function startCluster() {
   };
   const tell = (call: {
     peer: string;
-    request: VolumeRequest;
+    request: FileRequest;
     done: Completion<unknown>;
   }): string => {
     runSteps(real.clock, answerVolumeRequest(hostOf(call.peer), call.request), call.done);
@@ -163,8 +172,8 @@ function startCluster() {
       running.pop();
       return toPromise((done) => on('a').recordStop({ reference: { name: vm } } as Guest, done));
     },
-    start: (vm: string, spec: DomainSpec, host: string): Promise<void> =>
-      toPromise((done) => on(host).checkVolumesBeforeBoot(vm, spec, done)),
+    start: (vm: string, spec: DomainSpec, host: string, mayAskHome = true): Promise<void> =>
+      toPromise((done) => on(host).checkVolumesBeforeBoot(vm, spec, done, mayAskHome)),
     async runOnA(
       vm: string,
       file: string,
@@ -206,6 +215,24 @@ test('a VM with a shared overlay starts with a copy of its backing file, but not
   await assert.rejects(start('thin', spec, 'b'), /\/base, a backing file .* other content on b/);
   await start('thin', spec, 'c');
   await start('thin', { ...spec, host: 'b', currentAt: 1 }, 'b');
+});
+
+test('a domain that has not run since its adoption starts elsewhere only on the files that its home reads', async () => {
+  const { start, runOnA, running } = startCluster();
+  const files = { 'shared/clone.qcow2': '', 'a/latest': 'v1', 'b/latest': 'v2', 'c/latest': 'v1' };
+  for (const [file, text] of Object.entries(files)) write(file, text);
+  const spec = domain('/shared/clone.qcow2', ['/shared'], "<driver type='qcow2'/>");
+  await assert.rejects(start('clone', spec, 'b'), /a backing file .* other content on b than on a/);
+  await start('clone', spec, 'c');
+  await assert.rejects(start('clone', spec, 'c', false), /only a can tell/);
+  await runOnA('clone', '/shared/clone.qcow2', true, ['/latest']);
+  running.pop();
+  await start('clone', spec, 'c', false);
+
+  const kernel = { ...spec, xml: '<domain><os><kernel>/latest</kernel></os></domain>' };
+  await assert.rejects(start('linux', kernel, 'b'), /which "linux" reads, has other content/);
+  await start('linux', kernel, 'c');
+  await start('linux', kernel, 'c', false);
 });
 
 test('a start that cannot read the last writes warns, and is refused if their storage hangs', async () => {
@@ -269,7 +296,10 @@ test("no target disk is overwritten while a host cannot read its domains' disks"
     await assert.rejects(overwrite(host, protocolViolation('a bad question')), /a bad question/);
   }
   fs.symlinkSync('loop.xml', join(root, 'c/etc/libvirt/qemu/loop.xml'));
-  assert.throws(() => hostOf('c').domainFiles?.(), { code: 'ERR_DWCP_STORAGE' });
+  await assert.rejects(
+    toPromise((done) => hostOf('c').domainFiles?.(done)),
+    { code: 'ERR_DWCP_STORAGE' },
+  );
 });
 
 test("another VM's hung storage refuses only a target that may be overwritten", async () => {

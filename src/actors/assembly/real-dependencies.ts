@@ -5,6 +5,7 @@
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import { withMountChecks } from '../../hypervisors/host/mounts.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
+import { listDomainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
 import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
 import { StoppedDomainDriver } from '../../hypervisors/libvirt/real/stopped-vm.ts';
@@ -81,6 +82,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
     clock,
     qemuDriver: stoppedQemuDriver(imageHost),
     libvirtDriver: new StoppedDomainDriver(domainHost, localLibvirtOf(options)),
+    listDomainFiles: () => listDomainFiles(options.libvirt?.socket),
   });
   const reserve = new DiskReserve(dataDir, allocateFile);
   return {

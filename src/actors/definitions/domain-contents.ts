@@ -5,21 +5,26 @@
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
+import { writableDisksOf } from '../../protocols/libvirt/definition.ts';
 import {
-  firmwareStateOf,
-  nvramOf,
-  requiredDiscsOf,
-  writableDisksOf,
-  writableFilesOfDomain,
-} from '../../protocols/libvirt/definition.ts';
+  filesOfDomain,
+  type InventoryFile,
+  isDiskImage,
+  isFirmwareState,
+  isPackaged,
+  isWritten,
+} from '../../protocols/libvirt/files.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { attempt } from '../../util/steps.ts';
 
 export interface DomainContents {
+  readonly inventory: readonly Pick<InventoryFile, 'file' | 'role' | 'format'>[];
+  /** The files that it writes to. */
   readonly files: readonly string[];
   readonly disks: readonly WritableDisk[];
   readonly firmwareState: readonly string[];
   readonly nvram: string | null;
+  /** The read-only images that it needs, apart from those of a package. */
   readonly discs: readonly string[];
 }
 
@@ -54,11 +59,17 @@ function parseDomainContents({ xml, uuid, sharedDisks }: DomainSpec): DomainCont
   const root = attempt(() => parseXml(xml));
   if (!root.ok) return null;
   const disks = attempt(() => writableDisksOf(root.value, sharedDisks));
+  const inventory = filesOfDomain(root.value, uuid);
+  const paths = (isWanted: (each: InventoryFile) => boolean): readonly string[] =>
+    inventory.filter(isWanted).map(({ file }) => file);
+  const discs = paths((each) => each.role === 'medium' && isDiskImage(each) && !each.isOptional);
   return {
-    files: writableFilesOfDomain(root.value, uuid),
+    // Without the parsed XML, which would take far more memory than its text.
+    inventory: inventory.map(({ file, role, format }) => ({ file, role, format })),
+    files: paths(isWritten),
     disks: disks.ok ? disks.value : [],
-    firmwareState: firmwareStateOf(root.value, uuid),
-    nvram: nvramOf(root.value),
-    discs: requiredDiscsOf(root.value),
+    firmwareState: paths(isFirmwareState),
+    nvram: paths(({ role }) => role === 'nvram')[0] ?? null,
+    discs: discs.filter((file) => !isPackaged(file)),
   };
 }

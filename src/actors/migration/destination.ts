@@ -369,7 +369,7 @@ export class DestinationSession {
       verify,
       digestKey,
       link: link.bulk,
-      description: guestDescriptionOf(parameters, this.#options),
+      description: guestDescriptionOf(parameters, this.#options.from, this.#options),
       mayPostcopy: parameters.allowPostcopy,
       onFailure: (error) => void onFailure(error),
       onProgress: (slowProcess) => void tell({ type: 'incomingProgress', slowProcess }),

@@ -126,6 +126,7 @@ export function firstRoundBytesOf({ memoryBytes, disks = [] }: MigrationParamete
  */
 export function guestDescriptionOf(
   parameters: MigrationParameters,
+  source: string,
   { volumes }: Pick<MigrationHostSettings, 'volumes'>,
 ): GuestDescription {
   return {
@@ -135,9 +136,10 @@ export function guestDescriptionOf(
     pageBytes: parameters.pageBytes,
     machine: parameters.machine,
     launch: parameters.launch,
-    ...(parameters.disks && {
-      disks: parameters.disks,
-      logged: volumes?.registry.loggedVolumesFor(parameters.guestName),
+    ...(parameters.disks && { disks: parameters.disks }),
+    ...(volumes && {
+      logged: volumes.registry.loggedVolumesFor(parameters.guestName),
+      source: volumes.sourceFilesOf(parameters.guestName, source),
     }),
   };
 }

@@ -7,7 +7,8 @@ import { resolve } from 'node:path';
 import type { StartNodeOptions } from '../../api.ts';
 import { requireMounts } from '../../hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
-import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
+import { listDomainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
+import { realFileContents } from '../../hypervisors/libvirt/real/file-contents.ts';
 import { findMissingState } from '../../hypervisors/libvirt/real/firmware-state.ts';
 import { memoryGuest } from '../../hypervisors/memory/handle.ts';
 import { isAlive } from '../../hypervisors/process/control.ts';
@@ -47,7 +48,9 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
     bootId: kernelBootId() || 'unknown',
     volumes: {
       ...realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
-      domainFiles: () => listDomainDiskFiles(options.libvirt?.socket),
+      domainFiles: (done) =>
+        completeFromPromise(() => listDomainFiles(options.libvirt?.socket), done),
+      contents: realFileContents(options.libvirt?.socket),
     },
     processes: realProcessInspector(),
     guard: socketGuard(options.guardSocket ?? DEFAULT_GUARD_SOCKET, resolve(dataDir)),

@@ -248,23 +248,19 @@ export class VolumeRegistry {
   }
 
   /**
-   * The declared disks of a domain that only its home can vouch for, because the log lacks their
-   * identities or an operator has overruled them. Null if the domain is at home.
+   * The home of a domain, and the disks and backing files that the log knows from its last run. Only the home can vouch
+   * for the others, and for all once an operator has overruled the log. Null if the domain is at home.
    */
-  sharedDisksMissingFromLog(
+  remoteHomeOf(
     vm: string,
     spec: DomainSpec,
-  ): { home: string; files: readonly string[] } | null {
+  ): { home: string; loggedFiles: readonly string[] } | null {
     const home = homeHostOf(spec, this.#dependencies.applied.machine.histories.get(vm));
     if (home === null || home === this.#dependencies.self) return null;
     const record = this.trustedRecordOf(vm);
-    const logged =
-      record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
-    const files = writableDisksOfSpec(spec)
-      .map(({ location }) => location)
-      .filter((file) => isDeclaredShared(file, spec.sharedDisks))
-      .filter((file) => !logged.some((volume) => volume.file === file));
-    return { home, files };
+    if (record === null || (spec.currentAt ?? -1) >= record.revision)
+      return { home, loggedFiles: [] };
+    return { home, loggedFiles: [...record.volumes, ...record.backing].map(({ file }) => file) };
   }
 
   /** What a copy of the disks of `vm` to this host must respect. */

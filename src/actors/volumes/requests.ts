@@ -6,17 +6,20 @@ import {
   namedVolumeSchema,
   SAMPLES_MAX,
 } from '../../hypervisors/vmm/volumes/schemas.ts';
+import { fileFingerprintSchema } from '../../ports/file-content.ts';
 import { VOLUMES_MAX } from '../../ports/volumes.ts';
 import { VERDICTS } from '../../protocols/volumes/identity.ts';
 import type { Parsed } from '../../util/input/json.ts';
 import type { AnswerTo } from '../call-wire.ts';
-import { optional } from '../schemas.ts';
+import { name, optional } from '../schemas.ts';
 
 export type VolumeQuery = Parsed<typeof volumeQuerySchema>;
 export type VolumeComparison = Parsed<typeof comparisonSchema>;
 export type TargetVolume = Parsed<typeof targetVolumeSchema>;
 export type TargetUser = Parsed<typeof targetUserSchema>;
 export type VolumeRequest = Parsed<typeof requestSchema>;
+/** A request that needs nothing but the answering host's files. */
+export type FileRequest = Exclude<VolumeRequest, { readonly vm: string }>;
 export type VolumeAnswerTo<R extends VolumeRequest> = AnswerTo<R, typeof answerSchemas>;
 
 const pathSchema = z.string().startsWith('/').max(4096);
@@ -54,12 +57,16 @@ const requestSchema = z.discriminatedUnion('type', [
   }),
   z.object({ type: z.literal('identifyTarget'), file: pathSchema }),
   z.object({ type: z.literal('findTargetUser'), target: targetVolumeSchema, except: z.string() }),
+  fileFingerprintSchema.extend({ type: z.literal('compareFile'), file: pathSchema }),
+  z.object({ type: z.literal('readNvram'), vm: name, file: pathSchema }),
 ]);
 
 const answerSchemas = {
   compareVolumes: z.array(comparisonSchema).max(VOLUMES_MAX),
   identifyTarget: targetVolumeSchema.nullable(),
   findTargetUser: targetUserSchema.nullable(),
+  compareFile: z.boolean(),
+  readNvram: z.instanceof(Uint8Array),
 };
 
 export const VOLUME_CALLS = { path: 'volumes', requestSchema, answerSchemas };

@@ -9,7 +9,7 @@ import { overlaps } from '../../protocols/volumes/identity.ts';
 import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
-import { type Steps, tryCall } from '../../util/steps.ts';
+import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { TargetUser, TargetVolume, VolumeAnswerTo, VolumeRequest } from './requests.ts';
 
 /** Returns each host's answer, without the hosts that are down. */
@@ -29,8 +29,9 @@ export function* findTargetUser(
   except: string,
 ): Steps<TargetUser | null> {
   let vmWithUnreadableDisk: TargetUser | null = null;
-  for (const user of host.domainFiles?.() ?? []) {
-    if (user.vm === except) continue;
+  for (const { vm, file } of host.domainFiles ? yield* call(host.domainFiles) : []) {
+    if (vm === except) continue;
+    const user = { vm, file };
     // One domain's failing storage must not hide the others.
     const lookup = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
     if (!lookup.ok) vmWithUnreadableDisk ??= { ...user, isUnreadable: true };

@@ -11,13 +11,15 @@ import type {
 import type { Random } from '../../ports/random.ts';
 import type { Launch } from '../../ports/vmm/launch-data.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
+import type { IdentifiedVolume, SourceFiles, VolumeInspector } from '../../ports/volumes.ts';
 import type { WriteWatch } from '../../ports/write-watch.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
+import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall, withTimeout } from '../../util/steps.ts';
 import { noAnswerError, PeerCalls } from '../calls.ts';
 import type { ShelfDependencies } from '../consensus/shelf.ts';
+import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import type { ActorHost } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
 import type { PeerLinks } from '../router.ts';
@@ -30,9 +32,11 @@ import {
   type MigrationRoute,
   sharedVolumesOf,
 } from './migration.ts';
+import { refuseDifferentReadFiles, type StartAwayFromHome } from './read-files.ts';
 import { VolumeRegistry } from './registry.ts';
 import { refuseUnsafeReplicas, warnOfUnidentifiedDevices } from './replicas.ts';
 import {
+  type FileRequest,
   VOLUME_CALLS,
   type VolumeAnswerTo,
   type VolumeComparison,
@@ -83,7 +87,7 @@ export class HostVolumes {
     );
     this.calls = new PeerCalls(actors, VOLUME_CALLS, {
       ...dependencies,
-      serve: (request, done) => runSteps(host.clock, answerVolumeRequest(host, request), done),
+      serve: (request, done, peer) => runSteps(host.clock, this.#answer(request, peer), done),
     });
   }
 
@@ -95,6 +99,12 @@ export class HostVolumes {
     mayAskHome = true,
   ): void {
     runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec, mayAskHome), done);
+  }
+
+  sourceFilesOf(vm: string, source: string): SourceFiles {
+    return {
+      readNvram: (file, done) => this.calls.call(source, { type: 'readNvram', vm, file }, done),
+    };
   }
 
   refuseUnsafeReplicas(vm: string, spec: StoredSpec, done: Completion<void>): void {
@@ -185,6 +195,20 @@ export class HostVolumes {
     return description;
   }
 
+  #answer(request: VolumeRequest, peer: string): Steps<unknown> {
+    return request.type === 'readNvram'
+      ? this.#readNvram(request, peer)
+      : answerVolumeRequest(this.#volumeHost, request);
+  }
+
+  /** UEFI variables can hold secrets, so only the destination of their VM gets them. */
+  *#readNvram({ vm, file }: { vm: string; file: string }, peer: string): Steps<Uint8Array> {
+    const { contents } = this.#volumeHost;
+    if (!contents || this.#dependencies.applied.machine.get(vm)?.migration?.to !== peer)
+      throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is not migrating to ${peer}`);
+    return yield* call<Uint8Array>((done) => contents.readNvram(vm, file, done));
+  }
+
   *#askHosts<R extends VolumeRequest>(
     hosts: readonly string[],
     request: R,
@@ -194,7 +218,7 @@ export class HostVolumes {
     const timeoutMs = PEER_ANSWER_TIMEOUT_MS;
     const ask = (peer: string, done: Completion<VolumeAnswerTo<R>>): void => {
       if (peer !== self) return this.calls.call(peer, request, done, { timeoutMs });
-      const steps = answerVolumeRequest(this.#volumeHost, request) as Steps<VolumeAnswerTo<R>>;
+      const steps = this.#answer(request, self) as Steps<VolumeAnswerTo<R>>;
       withTimeout(this.#volumeHost.clock, timeoutMs * 1000, steps, () => noAnswerError(self), done);
     };
     const reachableHosts = hosts.filter((host) => host === self || links.isUp(host));
@@ -207,16 +231,30 @@ export class HostVolumes {
     return answers;
   }
 
-  /** A home that is down cannot prevent a start. */
   *#checkVolumesBeforeBoot(vm: string, spec: StoredSpec, mayAskHome: boolean): Steps<void> {
     yield* this.registry.checkVolumesBeforeBoot(vm, spec);
     yield* this.#refuseStaleReplicas(vm, spec);
-    if (!mayAskHome) return;
-    const disksMissingFromLog =
-      spec.kind === 'libvirt' ? this.registry.sharedDisksMissingFromLog(vm, spec) : null;
+    const remote = spec.kind === 'libvirt' && this.registry.remoteHomeOf(vm, spec);
+    if (!remote) return;
     const { self: host, links } = this.#dependencies;
-    if (disksMissingFromLog === null || !links.isUp(disksMissingFromLog.home)) return;
-    const { home, files } = disksMissingFromLog;
+    const { home } = remote;
+    const askHome: StartAwayFromHome['askHome'] = (file, content, done) =>
+      this.calls.call(home, { type: 'compareFile', file, ...content }, done, {
+        timeoutMs: PEER_ANSWER_TIMEOUT_MS,
+      });
+    const canAskHome = mayAskHome && links.isUp(home);
+    const start = { vm, spec, host, ...remote, askHome: canAskHome ? askHome : null };
+    if (canAskHome) yield* this.#refuseOtherVolumesThanAtHome(start);
+    const { contents } = this.#volumeHost;
+    if (contents) yield* refuseDifferentReadFiles(contents, start);
+  }
+
+  /** A home that does not answer cannot prevent a start. */
+  *#refuseOtherVolumesThanAtHome(start: StartAwayFromHome): Steps<void> {
+    const { vm, spec, host, home, loggedFiles } = start;
+    const files = writableDisksOfSpec(spec)
+      .map(({ location }) => location)
+      .filter((file) => isDeclaredShared(file, spec.sharedDisks) && !loggedFiles.includes(file));
     const volumes = yield* identifyVolumes(this.#volumeHost, files, 'migration');
     if (volumes.length === 0) return;
     const compared = yield* tryCall<readonly ComparedVolume[]>((done) =>
@@ -294,7 +332,7 @@ export class HostVolumes {
   }
 }
 
-export function answerVolumeRequest(host: VolumeInspector, request: VolumeRequest): Steps<unknown> {
+export function answerVolumeRequest(host: VolumeInspector, request: FileRequest): Steps<unknown> {
   switch (request.type) {
     case 'compareVolumes':
       return answerVolumeQueries(host, request.volumes);
@@ -302,5 +340,9 @@ export function answerVolumeRequest(host: VolumeInspector, request: VolumeReques
       return identifyTarget(host, request.file);
     case 'findTargetUser':
       return findTargetUser(host, request.target, request.except);
+    case 'compareFile':
+      return call<boolean>((done) =>
+        host.contents ? host.contents.differs(request.file, request, done) : done(succeeded(false)),
+      );
   }
 }

@@ -27,11 +27,13 @@ import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import type { RamBlock } from '../../ports/vmm/ram.ts';
 import { consoleUrlsOf } from '../../protocols/libvirt/consoles.ts';
 import { writesToStorage } from '../../protocols/libvirt/definition.ts';
+import { nvramOf, unopenedFilesOf } from '../../protocols/libvirt/files.ts';
 import { cookieText } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { withMemoryLayout } from '../../protocols/vmm/memory-blocks.ts';
 import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
 import { parkedError } from '../../protocols/vms/parking.ts';
+import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { call, mayRunLater, type Steps, tryCall } from '../../util/steps.ts';
@@ -44,8 +46,9 @@ import { readFault } from '../vmm/run-state.ts';
 import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
 import { DomainDataPathSelector } from './direct/memory.ts';
 import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
-import { copyLocalNvram } from './disks/nvram.ts';
+import { copyLocalNvram, readStateVersion } from './disks/nvram.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
+import { refuseUnopenedLocalFiles } from './disks/unopened-files.ts';
 import type { Domain } from './domain.ts';
 import { refuseForeignJobs } from './foreign-jobs.ts';
 import { endJob } from './job.ts';
@@ -394,7 +397,10 @@ export class DomainGuest implements Guest {
     const declaredShared = domain.record.sharedDisks ?? [];
     const live = parseXml(xml);
     const ram = yield* this.#memory.describe(live, options);
-    const storage = yield* this.#disks.describe(live, declaredShared, options);
+    const { firmwareState } = domain.host;
+    const unopened = unopenedFilesOf(parseXml(definition), [live, parseXml(liveXml)]);
+    yield* refuseUnopenedLocalFiles(firmwareState, unopened, declaredShared, options);
+    const storage = yield* this.#disks.describe(live, declaredShared, options, unopened);
     const disks = storage.disks.copied.map(pickDiskDescription);
     const copied = disks.map(({ name }) => name);
     const metadata = yield* metadataLaunchFields(domain, snapshots, copied);
@@ -402,7 +408,8 @@ export class DomainGuest implements Guest {
       domain.host.streams.findMemoryBlocks(domain, done),
     );
     const neighbor = storage.disks.shared.find(({ file }) => file === options.nvramNeighbor)?.file;
-    // QEMU's stream has newer variables, but the destination stores them only once the VM runs.
+    const isNvramShared = isDeclaredShared(nvramOf(live) ?? '', declaredShared);
+    const nvram = isNvramShared ? null : yield* readStateVersion(firmwareState, nvramOf(live));
     const sharedNvram =
       neighbor && (yield* copyLocalNvram(domain.host, [live, parseXml(definition)], neighbor));
     const description = {
@@ -416,6 +423,7 @@ export class DomainGuest implements Guest {
         definition,
         cookie: cookieText(cookie),
         declaredShared,
+        ...(nvram && { nvram }),
         ...(sharedNvram && { sharedNvram }),
         hasWritableDisks: writesToStorage(live),
       },

@@ -20,7 +20,7 @@ import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt, call, callEach, runSteps, type Steps } from '../../util/steps.ts';
-import { checkHostNeedsAtArrival } from './admission.ts';
+import { type AdmittedDomain, admitRunningDomain } from './admission.ts';
 import { IncomingRamAllocator, restrictRestoredRamFileAccess } from './direct/incoming.ts';
 import {
   type ArrivingDisksDependencies,
@@ -29,7 +29,7 @@ import {
 } from './disks/destination.ts';
 import { buildDomainReference, Domain } from './domain.ts';
 import { DomainGuest } from './guest.ts';
-import { type AdmittedDomain, prepareDomain, refuseIfDomainActive } from './incoming.ts';
+import { prepareDomain, refuseIfDomainActive } from './incoming.ts';
 import { endJob, updateRecord } from './job.ts';
 import { DomainOrphans } from './orphans.ts';
 import { QEMU_DEFAULT_DOWNTIME_MS } from './outgoing.ts';
@@ -158,35 +158,48 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#prepare(options: IncomingOptions<DomainLaunch>): Steps<IncomingGuest> {
-    const { live, definition } = yield* this.#admitIncomingXml(options.description);
-    const snapshots = yield* validateSnapshots(this.#host, options.description);
-    yield* checkHostNeedsAtArrival(this.#host, live, options.description, 'migration');
+    const host = this.#host;
+    const { description } = options;
+    const { live, definition } = yield* this.#admitIncomingXml(description);
+    const snapshots = yield* validateSnapshots(host, description);
+    const warnings = yield* admitRunningDomain(
+      host,
+      { live, definition },
+      description,
+      'migration',
+    );
+    yield* this.#receiveNvram(live, description);
     return yield* receiveDisks(this.#diskDependenciesFor(live), options, (place) =>
       this.#ramAllocator.withReservedRam(
         { liveDomain: place(live), definition },
-        options.description,
+        description,
         (ram) =>
-          prepareDomain(this.#host, options, { definition: place(definition), snapshots }, ram),
+          prepareDomain(
+            host,
+            options,
+            { definition: place(definition), snapshots },
+            { ...ram, warnings: withWarnings(ram.warnings, warnings) },
+          ),
       ),
     );
   }
 
+  *#receiveNvram(live: XmlElement, description: GuestDescription<DomainLaunch>): Steps<void> {
+    const { firmwareState, checkXmlAndFiles } = this.#host;
+    if (firmwareState === undefined || description.launch.nvram === undefined) return;
+    yield* call<void>((done) => firmwareState.receiveNvram(live, description, done));
+    // An NVRAM may be a qcow2 image, whose header can name any file.
+    yield* call<void>((done) => checkXmlAndFiles(live, done));
+  }
+
   *#check(description: GuestDescription<DomainLaunch>): Steps<MigrationWarnings | null> {
+    const host = this.#host;
     const { live, definition } = yield* this.#admitIncomingXml(description);
-    yield* validateSnapshots(this.#host, description);
-    const { warnings } = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
-    const admissionWarnings = yield* checkHostNeedsAtArrival(
-      this.#host,
-      live,
-      description,
-      'check',
-    );
+    yield* validateSnapshots(host, description);
+    const ram = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
+    const warnings = yield* admitRunningDomain(host, { live, definition }, description, 'check');
     const diskSpace = yield* dryRunReceiveDisks(this.#diskDependenciesFor(live), description);
-    return {
-      ...warnings,
-      warnings: [...warnings.warnings, ...admissionWarnings],
-      ...(diskSpace && { diskSpace }),
-    };
+    return { ...withWarnings(ram.warnings, warnings), ...(diskSpace && { diskSpace }) };
   }
 
   #diskDependenciesFor(domain: XmlElement): ArrivingDisksDependencies {
@@ -215,6 +228,10 @@ export class LibvirtHypervisor implements Hypervisor {
     yield* callEach(Object.values(admitted), this.#host.checkXmlAndFiles);
     return admitted;
   }
+}
+
+function withWarnings(report: MigrationWarnings, more: readonly string[]): MigrationWarnings {
+  return { ...report, warnings: [...report.warnings, ...more] };
 }
 
 /**

@@ -27,7 +27,8 @@ import type { ByteReceiveEvent, SharedStorageOffer } from '../../ports/transport
 import type { MigrationStreamFeeder } from '../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
-import { emulatedTpms, withPersistentTpm } from '../../protocols/libvirt/definition.ts';
+import { withPersistentTpm } from '../../protocols/libvirt/definition.ts';
+import { emulatedTpms } from '../../protocols/libvirt/files.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import { baseMemoryBytes, cookieText, filterCookie } from '../../protocols/libvirt/launch.ts';
 import { formatXml } from '../../protocols/libvirt/xml.ts';
@@ -48,12 +49,6 @@ import { applyReceivedMetadata } from './metadata.ts';
 import { jobLostError } from './run-state.ts';
 
 const QEMU_EXIT_POLL_INTERVAL_US = 200_000;
-
-/** The domain as this host will run and define it. Both have passed the allow list. */
-export interface AdmittedDomain {
-  readonly live: XmlElement;
-  readonly definition: XmlElement;
-}
 
 interface PreparedDomain {
   readonly socket: StreamSocket;

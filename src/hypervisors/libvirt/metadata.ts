@@ -2,7 +2,8 @@
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { DomainLaunch, SwitchPortData } from '../../ports/libvirt/launch-data.ts';
-import { checkSnapshotSurvivesCopy, memoryFileOf } from '../../protocols/libvirt/snapshots.ts';
+import { filesOfSnapshot } from '../../protocols/libvirt/files.ts';
+import { checkSnapshotSurvivesCopy } from '../../protocols/libvirt/snapshots.ts';
 import { WarningCollector } from '../../protocols/migration/warnings.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
@@ -18,7 +19,7 @@ export function* metadataLaunchFields(
   const warnings = new WarningCollector();
   for (const snapshot of snapshots) {
     checkSnapshotSurvivesCopy(snapshot, copiedDiskNames);
-    const file = memoryFileOf(snapshot);
+    const file = filesOfSnapshot(snapshot).find(({ role }) => role === 'snapshotMemory')?.file;
     if (file !== undefined && !isDeclaredShared(file, record.sharedDisks ?? []))
       warnings.warn(
         `snapshot "${snapshot.name}" needs ${file}, which is neither copied nor declared shared`,

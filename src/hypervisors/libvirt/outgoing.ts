@@ -41,6 +41,7 @@ import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { refuseUndetectableMissedWrites, withMissedWritesInReport } from '../vmm/missed-writes.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
 import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
+import { requireNvramUnchanged } from './disks/nvram.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
 import { MigrationJob } from './job.ts';
@@ -198,9 +199,17 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#stopUsingOfferedDisks();
     // The switchover does not wait for this. An edit that it misses is set aside at the undefine.
     this.#vm.domain.run(this.#failIfEdited(), () => {});
+    const checkNvramIfPaused: Completion<RoundReport> = (report) => {
+      const { domain } = this.#vm;
+      const { launch } = this.#options;
+      if (!report.ok || !report.value.staysPaused || !launch.nvram) return done(report);
+      domain.run(requireNvramUnchanged(domain.host.firmwareState, launch), (checked) =>
+        done(checked.ok ? report : checked),
+      );
+    };
     this.#request(
       { type: 'stopAndCopy' },
-      withMissedWritesInReport(this.#streamCarrier, this.#resources.digests, done),
+      withMissedWritesInReport(this.#streamCarrier, this.#resources.digests, checkNvramIfPaused),
     );
   }
 

@@ -19,7 +19,7 @@ import type {
   SourceDigestOptions,
 } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
-import type { DomainDiskHost } from './disks.ts';
+import type { DomainDiskHost, FirmwareStateHost } from './disks.ts';
 import type { SwitchPortData } from './launch-data.ts';
 import type { DomainRam } from './memory.ts';
 import type { MemoryFiles, SavedMemories } from './saved-memory.ts';
@@ -50,6 +50,8 @@ export interface LibvirtDriverHost {
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;
+  /** Absent if the agent does not see libvirt's files, as in simulations. */
+  readonly firmwareState?: FirmwareStateHost | undefined;
   readonly findUnmetNeeds: FindUnmetNeeds;
   /** Throws unless this host allows everything in a peer's XML. Looks at no file. */
   checkXml(domain: XmlElement, id?: DomainId): void;

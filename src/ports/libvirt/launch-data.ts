@@ -24,6 +24,10 @@ const ramSchema = z.object({
 export type SwitchPortData = Parsed<typeof portDataSchema>;
 const portDataSchema = z.record(z.string(), z.string());
 
+/** Tells whether a file of state has changed, and whether two hosts see the very same one. */
+export type StateVersion = Parsed<typeof stateVersionSchema>;
+const stateVersionSchema = z.object({ digest: z.string(), identity: z.string() });
+
 /** The XML in it is still a peer's, and must pass the allow list. */
 export type DomainLaunch = Parsed<typeof domainLaunchSchema>;
 export const domainLaunchSchema = launchSchema.extend({
@@ -41,5 +45,7 @@ export const domainLaunchSchema = launchSchema.extend({
   snapshots: z.string().optional(),
   /** A copy of the NVRAM on shared storage, which the destination is to use instead. */
   sharedNvram: z.string().optional(),
+  /** The source's NVRAM file. Absent if it is declared shared, and from 0.4.0. */
+  nvram: stateVersionSchema.optional(),
   portData: portDataSchema.optional(),
 });

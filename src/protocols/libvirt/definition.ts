@@ -13,6 +13,7 @@ import {
 } from '../vmm/disks/written-disks.ts';
 import { isDeclaredShared } from '../volumes/declared.ts';
 import { disksOf } from './disks/domain-disks.ts';
+import { emulatedTpms, filesOfDomain, isEmulatedTpm, isFirmwareState, isWritten } from './files.ts';
 import {
   attributeAt,
   find,
@@ -23,10 +24,6 @@ import {
   updateElements,
   withAttributes,
 } from './xml.ts';
-
-const NVRAM_DIRECTORY = '/var/lib/libvirt/qemu/nvram';
-const TPM_STATE_DIRECTORY = '/var/lib/libvirt/swtpm';
-const isEmulatedTpm = (backend: XmlElement): boolean => backend.attributes['type'] === 'emulator';
 
 /** The machine property by which placement keeps domains off hosts without libvirt. */
 export const LIBVIRT_MACHINE_PROPERTY: Readonly<Record<string, string>> = { hypervisor: 'libvirt' };
@@ -54,44 +51,16 @@ export function writableFilesOfSpec({
   xml,
   uuid,
 }: Pick<DomainSpec, 'xml' | 'uuid'>): readonly string[] {
-  return writableFilesOfDomain(parseXml(xml), uuid);
-}
-
-export function writableFilesOfDomain(root: XmlElement, uuid: string): readonly string[] {
-  const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
-  return [...disks.flatMap((disk) => sourcePathOf(disk) || []), ...firmwareStateOf(root, uuid)];
+  return filesOfDomain(parseXml(xml), uuid)
+    .filter(isWritten)
+    .map(({ file }) => file);
 }
 
 /** The paths of the domain's NVRAM and TPM state. libvirt makes blank ones where it finds none. */
 export function firmwareStateOf(root: XmlElement, uuid: string): readonly string[] {
-  const tpm = emulatedTpms(root).map(
-    (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATE_DIRECTORY}/${uuid}`,
-  );
-  return [nvramOf(root), ...tpm].flatMap((path) => path || []);
-}
-
-export function nvramOf(root: XmlElement): string | null {
-  const named = findAll(root, 'os/nvram').map((each) => sourcePathOf(each) ?? each.text.trim());
-  return named.find(Boolean) ?? impliedNvramOf(root);
-}
-
-/** The read-only images without which libvirt does not start the domain. */
-export function requiredDiscsOf(root: XmlElement): readonly string[] {
-  return disksOf(root).flatMap(({ file, isReadOnly, element }) => {
-    const isOptional = attributeAt(element, 'source', 'startupPolicy') === 'optional';
-    return isReadOnly && !isOptional ? (file ?? []) : [];
-  });
-}
-
-/** libvirt before 9.2 chooses the firmware at each start, so its definitions name no NVRAM. */
-function impliedNvramOf(root: XmlElement): string | null {
-  const isChosenAtStart =
-    attributeAt(root, 'os', 'firmware') === 'efi' && !textAt(root, 'os/loader');
-  const isStateless =
-    attributeAt(root, 'os/loader', 'stateless') === 'yes' || find(root, 'launchSecurity');
-  return isChosenAtStart && !isStateless
-    ? `${NVRAM_DIRECTORY}/${textAt(root, 'name')}_VARS.fd`
-    : null;
+  return filesOfDomain(root, uuid)
+    .filter(isFirmwareState)
+    .map(({ file }) => file);
 }
 
 /** Passed-through devices and raw QEMU arguments count, because any of them may be storage. */
@@ -134,12 +103,6 @@ function networkDiskLocationOf(disk: XmlElement): DiskLocation | null {
   return protocol === undefined ? null : networkDiskLocation(protocol, name, servers);
 }
 
-function sourcePathOf(device: XmlElement): string | undefined {
-  const { file, dev, dir, pool, volume, protocol } = find(device, 'source')?.attributes ?? {};
-  if (protocol !== undefined) return undefined;
-  return file ?? dev ?? dir ?? (pool && `${pool}/${volume}`);
-}
-
 export function unsharedWritableFiles(spec: DomainSpec): readonly string[] {
   return writableFilesOfSpec(spec).filter((file) => !isDeclaredShared(file, spec.sharedDisks));
 }
@@ -164,8 +127,4 @@ export function withPersistentTpm(domain: XmlElement): XmlElement {
   return updateElements(domain, 'devices/tpm/backend', (backend) =>
     isEmulatedTpm(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend,
   );
-}
-
-export function emulatedTpms(domain: XmlElement): readonly XmlElement[] {
-  return findAll(domain, 'devices/tpm/backend').filter(isEmulatedTpm);
 }

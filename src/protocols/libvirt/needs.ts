@@ -3,6 +3,7 @@
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { DomainPlatform, FileNeed, InterfaceNeed, Need } from '../../ports/vmm/needs.ts';
 import { type DomainDisk, disksOf } from './disks/domain-disks.ts';
+import { filesOfDomain, type InventoryFile, isDiskImage, isFirmwareState } from './files.ts';
 import {
   attributeAt,
   descendants,
@@ -32,20 +33,21 @@ export function hostNeedsOfDomain(
   domain: XmlElement,
   incomingFacts: IncomingDomainFacts | null,
 ): readonly Need[] {
-  const disks = disksOf(domain).filter(({ element }) => {
+  // A migration drops a disk that only a boot requires.
+  const isRequired = ({ element }: DomainDisk): boolean => {
     const policy = attributeAt(element, 'source', 'startupPolicy');
     return policy !== 'optional' && (policy !== 'requisite' || incomingFacts === null);
-  });
-  const uncopiedDisks = disks.filter(
-    ({ file }) => !incomingFacts?.copiedFiles.includes(file ?? ''),
-  );
-  const bootFiles = ['loader', 'kernel', 'initrd', 'dtb'].flatMap(
-    (name) => textAt(domain, `os/${name}`) || [],
+  };
+  const isCopied = ({ file }: DomainDisk): boolean =>
+    incomingFacts?.copiedFiles.includes(file ?? '') === true;
+  const files = filesOfDomain(domain).filter(({ disk, isOptional }) =>
+    disk === null ? !isOptional : isRequired(disk) && !isCopied(disk),
   );
   return [
-    ...disks.flatMap(({ element }) => needIfNamed('pool', attributeAt(element, 'source', 'pool'))),
-    ...uncopiedDisks.flatMap((disk) => diskNeeds(disk, domain)),
-    ...bootFiles.map((path): Need => ({ kind: 'file', use: 'file', path })),
+    ...disksOf(domain)
+      .filter(isRequired)
+      .flatMap(({ element }) => needIfNamed('pool', attributeAt(element, 'source', 'pool'))),
+    ...fileNeeds(files, domain),
     ...findAll(domain, 'devices/interface').flatMap(networkNeeds),
     ...secretNeeds(domain),
     ...findAll(domain, 'devices/graphics').flatMap(consoleNeeds),
@@ -57,29 +59,28 @@ export function hostNeedsOfDomain(
 
 /** What must still hold for the QEMU that waits for a cutover. `liveDomain` is the destination's own XML. */
 export function needsAtCutover(liveDomain: XmlElement, pid: number): readonly Need[] {
-  const files = disksOf(liveDomain).flatMap((disk) => diskNeeds(disk, liveDomain));
+  const files = fileNeeds(filesOfDomain(liveDomain).filter(isDiskImage), liveDomain);
   const taps = findAll(liveDomain, 'devices/interface').flatMap((nic) =>
     hostInterfaceNeeds(nic).map((need) => ({ ...need, tap: attributeAt(nic, 'target', 'dev') })),
   );
   return [...files.map((need) => ({ ...need, openInPid: pid })), ...taps];
 }
 
-function diskNeeds(
-  { file, backingFiles, isReadOnly }: DomainDisk,
+/** Leaves out the NVRAM and the TPM's state, which libvirt or a migration may yet create. */
+export function fileNeeds(
+  files: readonly InventoryFile[],
   domain: XmlElement,
 ): readonly FileNeed[] {
-  const backingFileNeeds = backingFiles.map(
-    (path): FileNeed => ({ kind: 'file', use: 'file', path }),
-  );
-  if (file === null) return backingFileNeeds;
   const hasSeclabelUser = findAll(domain, 'seclabel').some(
     (label) => userOfSeclabel(label) !== undefined,
   );
-  const writer = isReadOnly || hasSeclabelUser ? undefined : QEMU_USER_PLACEHOLDER;
-  return [
-    { kind: 'file', use: isReadOnly ? 'disc' : 'disk', path: file, writer },
-    ...backingFileNeeds,
-  ];
+  const writer = hasSeclabelUser ? undefined : QEMU_USER_PLACEHOLDER;
+  return files
+    .filter((each) => (each.disk === null ? !isFirmwareState(each) : isDiskImage(each)))
+    .map(({ file: path, role }): FileNeed => {
+      if (role === 'disk') return { kind: 'file', use: 'disk', path, writer };
+      return { kind: 'file', use: role === 'medium' ? 'disc' : 'file', path };
+    });
 }
 
 function networkNeeds(nic: XmlElement): readonly Need[] {

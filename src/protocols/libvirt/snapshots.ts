@@ -5,7 +5,6 @@ import { DwcpError, outcomeOf } from '../../util/errors.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
 import {
-  attributeAt,
   element,
   find,
   findAll,
@@ -13,6 +12,7 @@ import {
   parseXml,
   textAt,
   updateElements,
+  withAttributes,
 } from './xml.ts';
 
 const ROOT_ELEMENT_BY_KIND = {
@@ -50,10 +50,6 @@ export function checkSnapshotSurvivesCopy(
       },
     );
   }
-}
-
-export function memoryFileOf({ xml }: Snapshot): string | undefined {
-  return attributeAt(parseXml(xml), 'memory', 'file');
 }
 
 /**
@@ -102,18 +98,23 @@ export function refusalOfSnapshot(
 
 /** A domain whose disks are the overlays and the saved memory of the snapshot. */
 function snapshotFilesAsDomain(snapshot: XmlElement, id: DomainId): XmlElement {
-  const overlays = [...findAll(snapshot, 'disks/*'), ...findAll(snapshot, 'revertDisks/*')];
+  // A host allows more paths for a disc, but libvirt would write to these and delete them.
+  const overlays = [...findAll(snapshot, 'disks/*'), ...findAll(snapshot, 'revertDisks/*')].map(
+    (overlay) => withAttributes(overlay, { device: null }),
+  );
   const memory = findAll(snapshot, 'memory').map(({ attributes }) =>
     element('disk', {}, [element('source', attributes)]),
   );
   return domainWithDisks(id, [...overlays, ...memory]);
 }
 
-/** Lets the allow list judge files that no domain names as its disks. */
-export function domainWithDisks(
-  { name, uuid }: DomainId,
-  disks: readonly XmlElement[],
-): XmlElement {
+/** Lets the allow list judge the paths to which a migration would write. */
+export function domainWithImages(id: DomainId, files: readonly string[]): XmlElement {
+  const disks = files.map((file) => element('disk', {}, [element('source', { file })]));
+  return domainWithDisks(id, disks);
+}
+
+function domainWithDisks({ name, uuid }: DomainId, disks: readonly XmlElement[]): XmlElement {
   const devices = element('devices', {}, disks);
   return element('domain', {}, [element('name', {}, name), element('uuid', {}, uuid), devices]);
 }

@@ -7,8 +7,9 @@ import {
   checkNoCheckpointLost,
   refuseLeftBehind,
 } from '../../../src/protocols/libvirt/disks/checks.ts';
-import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
+import { disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import { withDestinationImages } from '../../../src/protocols/libvirt/disks/placement.ts';
+import { diskFilesOf } from '../../../src/protocols/libvirt/files.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/vmm/disks/outgoing.ts';
 import { succeeded } from '../../../src/util/errors.ts';

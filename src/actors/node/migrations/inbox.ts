@@ -112,7 +112,7 @@ export class MigrationInbox {
     const { allowPostcopy } = parameters.value;
     context.effect(() =>
       hypervisor.checkIncoming(
-        guestDescriptionOf(parameters.value, this.#options),
+        guestDescriptionOf(parameters.value, peer, this.#options),
         done,
         allowPostcopy,
       ),

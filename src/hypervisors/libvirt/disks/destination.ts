@@ -11,8 +11,10 @@ import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { checkDisksBelongToDomain } from '../../../protocols/libvirt/disks/checks.ts';
-import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { withDestinationImages } from '../../../protocols/libvirt/disks/placement.ts';
+import { diskFilesOf, isPackaged } from '../../../protocols/libvirt/files.ts';
+import { domainWithImages } from '../../../protocols/libvirt/snapshots.ts';
+import { textAt } from '../../../protocols/libvirt/xml.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import { isDeviceLargerThanDisk } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -107,6 +109,12 @@ function* checkDiskParameters(
   const rewrittenDomain = withDestinationImages(domain, images);
   if (diskParameters.copied.some(({ target }) => target !== null))
     yield* call<void>((done) => checkXmlAllowed(rewrittenDomain, done));
+  // The allow list lets a VM read a package's disc, but lets no migration write one.
+  const packaged = images.map(({ file }) => file).filter(isPackaged);
+  if (packaged.length > 0) {
+    const id = { name: textAt(domain, 'name') ?? '', uuid: textAt(domain, 'uuid') ?? '' };
+    yield* call<void>((done) => checkXmlAllowed(domainWithImages(id, packaged), done));
+  }
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);
   yield* decide(host, ({ records }) => checkImagesCurrent(records, diskFilesOf(domain, copied)));

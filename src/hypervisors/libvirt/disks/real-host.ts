@@ -19,7 +19,7 @@ import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
 import { parseDrives } from '../../vmm/inventory.ts';
 
 /** libvirtd gives this directory to the user that it runs QEMU as. */
-const QEMU_HOME = '/var/lib/libvirt/qemu';
+export const QEMU_HOME = '/var/lib/libvirt/qemu';
 
 export function realDomainDiskHost(host: ImageHost): DomainDiskHost {
   const disks = realDiskHost(host);
@@ -60,7 +60,7 @@ const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
       () => hashBootFiles({ args: commandLine(pid), workingDirectory: '/' }),
       () => {},
     ),
-  describe: ({ domain, pid, blocks, parameters, declared }, done) =>
+  describe: ({ domain, pid, blocks, parameters, declared, unopened }, done) =>
     completeFromPromise(async () => {
       const drives = parseDrives(blocks, '/');
       const lostFiles = await findLostFiles(drives, pid, '/');
@@ -78,7 +78,7 @@ const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
         lost: lostFiles,
       };
       return await describeNamedFiles(
-        { ...source, sharedDisks: declared, disks: parameters },
+        { ...source, sharedDisks: declared, disks: parameters, unopened },
         new WarningCollector(),
       );
     }, done),

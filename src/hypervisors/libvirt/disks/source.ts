@@ -14,7 +14,12 @@ import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
-import { EMPTY_LAUNCH, type Launch, type LaunchFiles } from '../../../ports/vmm/launch-data.ts';
+import {
+  EMPTY_LAUNCH,
+  type Launch,
+  type LaunchFiles,
+  type NamedFile,
+} from '../../../ports/vmm/launch-data.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import {
   checkNoCheckpointLost,
@@ -23,11 +28,16 @@ import {
 import {
   cephNameOf,
   type DomainDisk,
-  diskFilesOf,
   disksOf,
-  nvramFilesOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { unknownOverlayError } from '../../../protocols/libvirt/disks/unknown-overlays.ts';
+import {
+  diskFilesOf,
+  filesOfDomain,
+  type InventoryFile,
+  isDiskImage,
+  isPackaged,
+} from '../../../protocols/libvirt/files.ts';
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
@@ -69,12 +79,15 @@ export class DomainDisks extends GuestDisks {
   *describe(
     domain: XmlElement,
     sharedPaths: readonly string[],
-    options: DiskCopyOptions,
+    givenOptions: DiskCopyOptions,
+    unopenedFiles: readonly InventoryFile[],
   ): Steps<Launch> {
     const { host, monitor, pid } = this.#dependencies;
     const disks = disksOf(domain);
+    const options = withoutChoicesFor(unopenedFiles, disks, givenOptions);
+    const unopened = unopenedFiles.flatMap(toNamedFile);
     const hasPerDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;
-    if (disks.length === 0 && !hasPerDiskChoices) return EMPTY_LAUNCH;
+    if (disks.length + unopened.length === 0 && !hasPerDiskChoices) return EMPTY_LAUNCH;
     const declared = declaredSharedFiles(domain, sharedPaths);
     const { requireImagesAnswer } = host.disksOf(pid);
     if (requireImagesAnswer) yield* call(requireImagesAnswer);
@@ -83,8 +96,11 @@ export class DomainDisks extends GuestDisks {
     const overlayError = unknownOverlayError(disks, nodes, blocks);
     if (overlayError !== null) throw overlayError;
     const source = { process: monitor, files: host.files, declaredSharedFiles: new Set(declared) };
+    // A package's disc is only compared, unless the operator says otherwise.
+    const mayTravel = ({ name, file, isReadOnly }: DomainDisk): boolean =>
+      !isReadOnly || !isPackaged(file ?? '') || Object.hasOwn(options.diskChoices ?? {}, name);
     const found = yield* findDisks(
-      { ...source, drives: drivesWithLibvirtNames(blocks, disks) },
+      { ...source, drives: drivesWithLibvirtNames(blocks, disks.filter(mayTravel)) },
       options,
     );
     const diskParameters = alignDiskFilesWithXml(found, domain, declared);
@@ -95,7 +111,10 @@ export class DomainDisks extends GuestDisks {
     const files =
       contents &&
       (yield* call<LaunchFiles>((done) =>
-        contents.describe({ domain, pid, blocks, parameters: diskParameters, declared }, done),
+        contents.describe(
+          { domain, pid, blocks, parameters: diskParameters, declared, unopened },
+          done,
+        ),
       ));
     return { ...EMPTY_LAUNCH, ...files, disks: diskParameters };
   }
@@ -130,12 +149,43 @@ export function sharedImagesOf({ disks }: Launch): readonly string[] {
   return disks.shared.map(({ file }) => file);
 }
 
+/** QEMU knows nothing of a disk that only the stored definition has. */
+function withoutChoicesFor(
+  unopened: readonly InventoryFile[],
+  disks: readonly DomainDisk[],
+  options: DiskCopyOptions,
+): DiskCopyOptions {
+  const isNamedIn = (list: readonly { readonly name: string }[], name: string): boolean =>
+    list.some((each) => each.name === name);
+  const choices = Object.entries(options.diskChoices ?? {}).filter(
+    ([name, choice]) =>
+      choice !== 'shared' ||
+      !isNamedIn(unopened, name) ||
+      isNamedIn(
+        disks.filter(({ file }) => file !== null),
+        name,
+      ),
+  );
+  return { ...options, diskChoices: Object.fromEntries(choices) };
+}
+
+function toNamedFile({
+  name,
+  file,
+  role,
+}: InventoryFile): Pick<NamedFile, 'file' | 'use' | 'user'>[] {
+  if (isPackaged(file) || (role !== 'medium' && role !== 'backing' && role !== 'boot')) return [];
+  return [{ file, use: role, user: name }];
+}
+
 function declaredSharedFiles(
   domain: XmlElement,
   sharedPaths: readonly string[],
 ): readonly string[] {
-  const files = new Set([...diskFilesOf(domain), ...nvramFilesOf(domain)]);
-  return [...files].filter((file) => isDeclaredShared(file, sharedPaths));
+  const files = filesOfDomain(domain)
+    .filter((each) => isDiskImage(each) || each.role === 'nvram')
+    .map(({ file }) => file);
+  return [...new Set(files)].filter((file) => isDeclaredShared(file, sharedPaths));
 }
 
 /** QEMU's drives under libvirt's names. Firmware is left out, because QEMU's stream carries it. */

@@ -3,6 +3,8 @@ import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
 import { COPY_SUFFIX } from './hook-state.ts';
 
+/** State is read into memory. The UEFI variables of an ARM machine take 64 MiB. */
+export const STATE_BYTES_MAX: number = 128 * 2 ** 20;
 /** Where swtpm's state is, below the path that a domain names or libvirt derives from its UUID. */
 const TPM_STATE_FILES = [
   '',

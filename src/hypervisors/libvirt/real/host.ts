@@ -17,6 +17,7 @@ import { openFileNamesOf, readTextOrEmpty } from '../../process/find.ts';
 import { watchProgress } from '../../process/progress.ts';
 import { ThreadThrottle } from '../../process/thread-throttle.ts';
 import { startIgnoreSharedGuard } from '../../vmm/direct/ignore-shared-guard.ts';
+import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
@@ -28,6 +29,8 @@ import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { keepDefinition, type WarningLogger } from './keep-aside.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
+import { LeftState } from './left-state.ts';
+import { realFirmwareState } from './live-state.ts';
 import { realMemoryFiles } from './memory-files.ts';
 import { monitorTaintOf, noteOwnTaint } from './monitor-taint.ts';
 import { realFindUnmetNeeds } from './needs.ts';
@@ -78,6 +81,10 @@ export function realDomainHost(
     streams: realDomainStreams(runDirectory),
     ram: realDomainRam({ sharedRamSetting: libvirt?.sharedRam ?? null, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
+    firmwareState:
+      libvirtRootOf(socket) === ''
+        ? realFirmwareState(socket, new LeftState(new ImageRecords(dataDir)))
+        : undefined,
     findUnmetNeeds: realFindUnmetNeeds(socket),
     checkXml,
     checkXmlAndFiles: (domain, done) => completeFromPromise(() => checkXmlAndFiles(domain), done),

@@ -4,7 +4,7 @@ import { statSync } from 'node:fs';
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
 import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
-import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
+import { diskFilesOf } from '../../../protocols/libvirt/files.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { readOrNull } from '../../storage/failed-reads.ts';

@@ -11,6 +11,7 @@ import {
   allowedDirectoriesFor,
   checkDomainXml,
   checkServerAllowed,
+  isPackagedDisc,
 } from '../../../protocols/libvirt/allow/check.ts';
 import type { PathUse } from '../../../protocols/libvirt/allow/vocabulary.ts';
 import { sourceFileOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
@@ -90,7 +91,8 @@ export function peerXmlChecks({ libvirt = {}, network }: PeerXmlSettings): PeerX
         : attributeAt(layer, 'format', 'type');
     // libvirt reads the rest of a chain from the headers, unless the XML goes on or ends it.
     const headers = find(layer, 'backingStore') === undefined ? 'chain' : 'own';
-    return { path, policy: pathPolicyFor(vm), headers: format === 'raw' ? 'none' : headers };
+    const use = isPackagedDisc(layer, path) ? 'firmware' : 'image';
+    return { path, policy: pathPolicyFor(vm, use), headers: format === 'raw' ? 'none' : headers };
   };
 
   const checkXml = (domain: XmlElement, id = idOf(domain)): readonly NamedFile[] => {

@@ -8,19 +8,23 @@ import type {
   NamedVmFile,
   StoppedDomain,
   StoppedVmDriver,
-  UsedFile,
 } from '../../../ports/stopped-vm.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
-import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
-import { filesOfStoppedDomain } from '../../../protocols/libvirt/disks/stopped-files.ts';
-import { domainWithDisks } from '../../../protocols/libvirt/snapshots.ts';
-import { element, formatXml, parseXml } from '../../../protocols/libvirt/xml.ts';
+import {
+  filesOfDomain,
+  filesOfSnapshot,
+  type InventoryFile,
+  isFirmwareState,
+} from '../../../protocols/libvirt/files.ts';
+import { domainWithImages } from '../../../protocols/libvirt/snapshots.ts';
+import { formatXml, parseXml } from '../../../protocols/libvirt/xml.ts';
 import { changedWhileStoppedError } from '../../../protocols/vms/stopped/departure.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { shell } from '../../../util/shell.ts';
 import { runSteps, type Steps } from '../../../util/steps.ts';
+import { admitStoppedDomain } from '../admission.ts';
 import { domainNameConflictError, unmanagedCopyError } from '../local-libvirt.ts';
 import {
   deleteSnapshotMetadata,
@@ -57,7 +61,12 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
 
   async filesOf(domain: StoppedDomain): Promise<readonly NamedVmFile[]> {
     const snapshots = unpackSnapshots(domain) as readonly Snapshot[];
-    return filesOfStoppedDomain(parseXml(domain.xml), domain.uuid, snapshots);
+    return [
+      ...filesOfDomain(parseXml(domain.xml), domain.uuid),
+      ...snapshots.flatMap(filesOfSnapshot),
+    ]
+      .filter(({ file }) => file.startsWith('/'))
+      .map(toNamedVmFile);
   }
 
   async admit(name: string, domain: StoppedDomain, images: readonly string[]): Promise<void> {
@@ -67,8 +76,7 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     if (host.hook.problem) throw host.hook.problem;
     const root = parseXml(domain.xml, "the source's domain XML");
     host.checkXml(root, id);
-    const disks = images.map((file) => element('disk', {}, [element('source', { file })]));
-    for (const each of [root, domainWithDisks(id, disks)])
+    for (const each of [root, domainWithImages(id, images)])
       await toPromise((done) => host.checkXmlAndFiles(each, done));
     const arriving = await this.#validSnapshotsOf(name, domain);
     // A domain that started on another host without a migration has left its snapshots here.
@@ -76,14 +84,8 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     if (left !== undefined) throw leftSnapshotError(name, left);
   }
 
-  async filesOfOthers(name: string): Promise<readonly UsedFile[]> {
-    const domains = await toPromise<readonly DomainId[]>((done) => this.#libvirt.list(done));
-    const used: UsedFile[] = [];
-    for (const { name: vm } of domains) {
-      const other = vm === name ? null : await this.#read(vm);
-      if (other !== null) used.push(...writableFilesOfSpec(other).map((file) => ({ vm, file })));
-    }
-    return used;
+  requireNeeds({ xml }: StoppedDomain, leftOut: readonly string[]): Promise<readonly string[]> {
+    return this.#run(admitStoppedDomain(this.#host, parseXml(xml), leftOut));
   }
 
   async define(name: string, domain: StoppedDomain): Promise<void> {
@@ -156,6 +158,12 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   #run<T>(steps: Steps<T>): Promise<T> {
     return toPromise((done) => runSteps(this.#host.clock, steps, done));
   }
+}
+
+function toNamedVmFile(each: InventoryFile): NamedVmFile {
+  const { name, file, role, format, isOptional } = each;
+  if (isFirmwareState(each)) return { name, file, use: 'state', format: '' };
+  return { name, file, use: role === 'disk' ? 'disk' : 'readOnly', format, isOptional };
 }
 
 function noLibvirtError(name: string): DwcpError {

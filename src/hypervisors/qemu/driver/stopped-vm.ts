@@ -35,13 +35,16 @@ async function filesNamedBy(
   args: readonly string[],
   writtenFiles: readonly string[],
 ): Promise<readonly NamedVmFile[]> {
-  const named = (await pathsInArguments(args, '/')).filter(({ use }) => use === 'image');
+  // Those that are no images are kernels, firmware and the like.
+  const named = (await pathsInArguments(args, '/')).filter(
+    ({ use, isReadOnly }) => use === 'image' || isReadOnly,
+  );
   const formatByFile = new Map<string, string | null>(writtenFiles.map((file) => [file, null]));
-  for (const { name, blockDrivers } of named) {
+  for (const { name, use, blockDrivers } of named) {
     const format = blockDrivers.find((each) => FORMAT_PATTERN.test(each));
     formatByFile.set(
       filePathOfImageName(name),
-      format ?? (blockDrivers.includes('raw') ? 'raw' : null),
+      format ?? (use !== 'image' || blockDrivers.includes('raw') ? 'raw' : null),
     );
   }
   const images = [...formatByFile]

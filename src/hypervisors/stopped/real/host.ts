@@ -9,15 +9,16 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type {
   LoggedVm,
+  NamedVmFile,
   StoppedLaunch,
   StoppedVm,
   StoppedVmDriver,
   StoppedVmHost,
-  UsedFile,
   VmFile,
 } from '../../../ports/stopped-vm.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
+import type { DomainFile } from '../../../ports/volumes.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
@@ -28,6 +29,14 @@ import { runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
 import { requireMounts } from '../../host/mounts.ts';
 import { UsedMounts } from '../../host/used-mounts.ts';
 import { stateFilePathsOf } from '../../libvirt/real/firmware-state.ts';
+import { LeftState } from '../../libvirt/real/left-state.ts';
+import {
+  installStateFile,
+  refuseOversizedState,
+  refuseStateOfOtherVms,
+  requireReplaceableState,
+  unknownStateError,
+} from '../../libvirt/real/state-files.ts';
 import { fingerprintOfImage } from '../../storage/image-files.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
@@ -41,7 +50,6 @@ import {
 import { awaitDecision } from '../../vmm/disks/real-images.ts';
 import { readInventory } from './inventory.ts';
 import { sendFiles } from './send.ts';
-import { checkStateReplaceable, installStateFile, noteLeftState } from './state-files.ts';
 
 type Description = GuestDescription<StoppedLaunch>;
 
@@ -49,6 +57,7 @@ export interface RealStoppedVmOptions extends ImageHost {
   readonly clock: Clock;
   readonly qemuDriver: StoppedVmDriver;
   readonly libvirtDriver: StoppedVmDriver;
+  readonly listDomainFiles: () => Promise<readonly DomainFile[]>;
 }
 
 export function realStoppedVmHost(options: RealStoppedVmOptions): StoppedVmHost {
@@ -60,7 +69,8 @@ export function realStoppedVmHost(options: RealStoppedVmOptions): StoppedVmHost 
         () => sendFiles({ ...options, disks: options.qemuDriver.disks }, name, outgoing, rest),
         done,
       ),
-    admit: (description, done) => completeFromPromise(() => host.admit(description), done),
+    admit: (description, done) =>
+      completeFromPromise(async () => void (await host.admit(description)), done),
     check: (description, done) => completeFromPromise(() => host.check(description), done),
     receive: (incoming, rest, done) =>
       completeFromPromise(() => host.receive(incoming, rest), done),
@@ -74,11 +84,12 @@ export function realStoppedVmHost(options: RealStoppedVmOptions): StoppedVmHost 
 class RealStoppedVms {
   readonly #options: RealStoppedVmOptions;
   readonly #store: DiskHost;
-  #lastNote: Promise<void> = Promise.resolve();
+  readonly #left: LeftState;
 
   constructor(options: RealStoppedVmOptions) {
     this.#options = options;
     this.#store = options.qemuDriver.disks;
+    this.#left = new LeftState(this.#store.records);
   }
 
   async inspect(logged: LoggedVm): Promise<StoppedVm> {
@@ -91,11 +102,13 @@ class RealStoppedVms {
     return { definition, ...inventory };
   }
 
-  async admit(description: Description): Promise<void> {
+  /** Returns warnings. */
+  async admit(description: Description): Promise<readonly string[]> {
     const { name, launch } = description;
     const { definition, files } = launch.vm;
     const driver = this.#driverOf(definition);
-    const statePaths = (await this.#statePathsOf(definition)).flatMap(stateFilePathsOf);
+    const named = await driver.filesOf(definition, []);
+    const statePaths = statePathsOf(named).flatMap(stateFilePathsOf);
     const state = stateFilesOf(launch.vm).map(({ file }) => file);
     const isOwn = ({ file, target, format }: CopiedDisk): boolean =>
       format === 'raw' && (target ?? file) === file && files.some((each) => each.file === file);
@@ -106,64 +119,50 @@ class RealStoppedVms {
     await driver.admit(name, definition, images);
     const isCopied = ({ file }: VmFile): boolean =>
       launch.disks.copied.some((each) => each.file === file);
-    for (const each of launch.disks.copied.filter(({ file }) => state.includes(file))) {
-      await this.#lastNote;
-      await checkStateReplaceable(each, this.#notePathOf(name), () =>
-        this.#filesOfOtherVms(description),
-      );
-    }
-    await this.#checkLeftOut(
-      launch.vm,
-      files.filter((each) => !isCopied(each)),
-    );
+    for (const each of launch.disks.copied.filter(({ file }) => state.includes(file)))
+      await this.#admitState(description, each);
+    const leftOut = files.filter((each) => !isCopied(each));
+    await this.#checkLeftOut(leftOut, named);
+    const paths = leftOut.map(({ file }) => file);
+    return (await driver.requireNeeds?.(definition, paths)) ?? [];
   }
 
-  /** Without the note, the VM's return is only refused. */
   noteDeparture(name: string, definition: StoppedVm['definition']): void {
-    const note = async (): Promise<void> => {
-      const paths = await this.#statePathsOf(definition);
-      if (paths.length === 0) return;
-      this.#store.records.createDirectory(name);
-      await noteLeftState(this.#notePathOf(name), paths);
-    };
-    this.#lastNote = this.#lastNote.then(note).catch(() => {});
+    const driver = this.#driverOf(definition);
+    void this.#left.note(name, async () => statePathsOf(await driver.filesOf(definition, [])));
   }
 
-  #notePathOf(name: string): string {
-    return join(this.#store.records.directoryOf(name), 'left-state');
-  }
-
-  async #statePathsOf(definition: StoppedVm['definition']): Promise<readonly string[]> {
-    const files = await this.#driverOf(definition).filesOf(definition, []);
-    return files.filter(({ use }) => use === 'state').map(({ file }) => file);
-  }
-
-  async #filesOfOtherVms({ name, launch, logged }: Description): Promise<readonly UsedFile[]> {
-    const volumes = logged ? await run(logged.volumesOfOtherVms()) : [];
-    const domains = (await this.#driverOf(launch.vm.definition).filesOfOthers?.(name)) ?? [];
-    return [...volumes.filter((each) => each.isIdentifiedByLocalPath), ...domains];
+  async #admitState({ name: vm, logged }: Description, disk: CopiedDisk): Promise<void> {
+    const state = { vm, name: disk.name, file: disk.file };
+    refuseOversizedState(state, disk);
+    const isPresent = await requireReplaceableState(state);
+    await refuseStateOfOtherVms(state, await this.#options.listDomainFiles(), logged);
+    if (isPresent && !disk.mayOverwrite && !(await this.#left.has(vm, disk.file)))
+      throw unknownStateError(state);
   }
 
   /** No QEMU opens these before the commit, and from then on they count as current. */
-  async #checkLeftOut({ images }: StoppedVm, leftOut: readonly VmFile[]): Promise<void> {
+  async #checkLeftOut(leftOut: readonly VmFile[], named: readonly NamedVmFile[]): Promise<void> {
     const paths = leftOut.map(({ file }) => file);
     await awaitDecision(this.#store, ({ records }) => checkImagesCurrent(records, paths));
-    for (const { name, file, likeness } of leftOut) {
-      const isBacking = images.some(({ backingFiles }) => backingFiles.includes(file));
-      if (!isBacking || likeness === null || (await fingerprintOfImage(file)) === likeness)
-        continue;
-      const what = `the backing file ${file} is missing on the destination, or has other content`;
-      const hint = `Take it along with ${shell`--disk ${name}=copy`}.`;
+    for (const { name, file, use, likeness } of leftOut) {
+      if (use !== 'readOnly' || likeness === null) continue;
+      const found = await fingerprintOfImage(file);
+      const isOptional = named.some((each) => each.file === file && each.isOptional);
+      if (found === likeness || (found === null && isOptional)) continue;
+      const what = `the VM needs ${file}, which is missing on the destination, or has other content`;
+      const hint = `Take it along with ${shell`--disk ${name}=copy`}, or all such files with --disks auto.`;
       throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
     }
   }
 
   async check(description: Description): Promise<MigrationWarnings | null> {
-    await this.admit(description);
+    const warnings = await this.admit(description);
     const { dataDir } = this.#options;
     const reserved = [...reservedTargetsOf(dataDir)];
     const diskSpace = await checkTargets(dataDir, this.#withTargets(description), reserved, true);
-    return diskSpace && { warnings: [], notes: [], diskSpace };
+    if (diskSpace === null && warnings.length === 0) return null;
+    return { warnings, notes: [], ...(diskSpace && { diskSpace }) };
   }
 
   async receive(
@@ -202,7 +201,10 @@ class RealStoppedVms {
       ({ file, use }) => use !== 'disk' && arrived.includes(file),
     )) {
       const copy = each.use === 'state' ? this.#stagedPathOf(name, vm, each) : each.file;
-      if (each.use === 'state' && (await pathExists(copy))) await installStateFile(copy, each.file);
+      if (each.use === 'state' && (await pathExists(copy))) {
+        const content = await storage.readFile(copy);
+        await installStateFile(each.file, content, { ownedLike: copy, keepsFormer: true });
+      }
       // Other VMs may come to use a backing file, so no later migration may take it for a stale copy.
       await run(applyImageChanges(this.#store, () => [{ type: 'removeRecord', file: copy }]));
       if (each.use === 'state') await storage.remove(copy);
@@ -236,6 +238,10 @@ class RealStoppedVms {
       records.createDirectory(name);
     return { ...description, launch: { ...launch, disks: { ...launch.disks, copied } } };
   }
+}
+
+function statePathsOf(named: readonly NamedVmFile[]): readonly string[] {
+  return named.filter(({ use }) => use === 'state').map(({ file }) => file);
 }
 
 function stateFilesOf({ files }: StoppedVm): readonly VmFile[] {

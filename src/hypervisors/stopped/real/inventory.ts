@@ -3,18 +3,16 @@
 import { basename } from 'node:path';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { LoggedVm, NamedVmFile, StoppedVm, VmFile } from '../../../ports/stopped-vm.ts';
-import { isInsideDirectories } from '../../../protocols/vmm/allow-list.ts';
+import { isPackaged } from '../../../protocols/libvirt/files.ts';
 import { readQcow2Links } from '../../../protocols/vmm/disks/qcow2-links.ts';
 import { cannotCopyError } from '../../../protocols/vmm/disks/selection.ts';
 import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
+import { findStateFiles } from '../../libvirt/real/state-files.ts';
 import { fingerprintOfImage, inspectImage, isDevice } from '../../storage/image-files.ts';
 import { pathExists } from '../../storage/storage.ts';
 import { readBackingChain, readFileHead } from '../../vmm/allowed-paths.ts';
 import { deviceIdOf } from '../../vmm/definition.ts';
-import { findStateFiles } from './state-files.ts';
 
-/** Each host's packages provide these, such as firmware. */
-const SYSTEM_DIRECTORIES = ['/usr'];
 const DISK_NAME_CHARS_MAX = 56;
 
 export async function readInventory(
@@ -59,7 +57,7 @@ export async function readInventory(
 
 /** False for a host's own firmware and disc drives, and for a disc that is gone. */
 async function isVmsOwn(file: string): Promise<boolean> {
-  if (isInsideDirectories(file, SYSTEM_DIRECTORIES)) return false;
+  if (isPackaged(file)) return false;
   return (await pathExists(file)) && !(await isDevice(file));
 }
 

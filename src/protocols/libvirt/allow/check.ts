@@ -125,7 +125,8 @@ function collectValuesWithRules(
       const displayName =
         attribute === '' ? `<${name}>${value}</${name}>` : `<${name} ${attribute}='${value}'>`;
       const isPty = root.attributes['type'] === 'pty' && key === 'source@path';
-      const rule = isPty ? /^\/dev\/pts\/\d+$/ : ruleOf(rules, key, one);
+      const isDisc = key === 'source@file' && isPackagedDisc(root, value);
+      const rule = isPty ? /^\/dev\/pts\/\d+$/ : isDisc ? 'firmware' : ruleOf(rules, key, one);
       if (rule !== undefined) values.push({ displayName, value, rule });
       else if (
         value.includes('/') ||
@@ -138,6 +139,17 @@ function collectValuesWithRules(
     }
   }
   return values;
+}
+
+/**
+ * A disc from the distribution's packages, such as Windows' drivers. libvirt gives even a read-only
+ * image to QEMU's user, so no other kind of file may pass for one.
+ */
+export function isPackagedDisc(disk: XmlElement, file: string): boolean {
+  const { device } = disk.attributes;
+  const isReadOnlyDrive =
+    device === 'cdrom' || (device === 'floppy' && find(disk, 'readonly') !== undefined);
+  return disk.name === 'disk' && isReadOnlyDrive && /^\/usr\/share\/.*\.(?:iso|vfd)$/.test(file);
 }
 
 function ruleOf(

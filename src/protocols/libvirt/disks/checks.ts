@@ -8,8 +8,9 @@ import { protocolViolation } from '../../migration/errors.ts';
 import { isDwcpName } from '../../vmm/disks/bitmaps.ts';
 import type { BlockNode } from '../../vmm/disks/block-nodes.ts';
 import { cannotCopyError, localDiskError } from '../../vmm/disks/selection.ts';
+import { diskFilesOf, type InventoryFile } from '../files.ts';
 import { find } from '../xml.ts';
-import { diskFilesOf, disksOf } from './domain-disks.ts';
+import { disksOf } from './domain-disks.ts';
 
 /** Throws for a writable disk that is neither copied nor known to be shared. */
 export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskParameters): void {
@@ -25,6 +26,15 @@ export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskPar
       throw shareableDiskCopyError(name, file);
     if (!coveredFiles.has(file)) throw localDiskError(name, file);
   }
+}
+
+/** A live migration copies only what QEMU has open. */
+export function unopenedFileError({ name, file, role }: InventoryFile): DwcpError {
+  const user = role === 'disk' ? `disk "${name}"` : `its ${role.toUpperCase()}`;
+  const what = `cannot migrate the VM: its next start needs ${file} for ${user}, but the running VM does not have that file, so it would stay behind`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Stop the VM and migrate it then, or remove the file from the definition with "virsh edit". If both hosts see it, pass ${shell`--disk ${name}=shared`}.`,
+  });
 }
 
 /** For an image that was renamed, replaced or removed while QEMU has it open. */

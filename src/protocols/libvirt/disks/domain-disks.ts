@@ -43,23 +43,6 @@ export function parseDomainDisk(disk: XmlElement): DomainDisk {
   };
 }
 
-/** Every file and block device that the disks name, apart from the disks in `excludedFiles`. */
-export function diskFilesOf(
-  domain: XmlElement,
-  excludedFiles: readonly string[] = [],
-): readonly string[] {
-  return disksOf(domain).flatMap(({ file, backingFiles }) => {
-    if (file === null) return backingFiles;
-    return excludedFiles.includes(file) ? [] : [file, ...backingFiles];
-  });
-}
-
-export function nvramFilesOf(domain: XmlElement): readonly string[] {
-  return findAll(domain, 'os/nvram').flatMap(
-    (nvram) => sourceFileOf(nvram) ?? (nvram.text.trim() || []),
-  );
-}
-
 /** The path in the `<source>` of a disk, a backing store or an NVRAM. */
 export function sourceFileOf(layer: XmlElement): string | null {
   return (

@@ -26,6 +26,8 @@ export interface NamedFileListingInputs {
   readonly sharedDisks: readonly string[];
   readonly disks: DiskParameters;
   readonly lost: FdPathByLostFile;
+  /** Further files, which only the VM's next start will read. */
+  readonly unopened?: readonly FileUse[];
 }
 
 const PROC_STAT_TICK_MS = 10;
@@ -46,6 +48,7 @@ export async function describeNamedFiles(
   for (const { file, use, user } of [
     ...readOnlyDiskFiles(inputs),
     ...(await unchangedBootFiles(inputs, warnings)),
+    ...(await existingFiles(inputs.unopened ?? [])),
   ]) {
     const openDescriptorPath = lost.get(file) ?? null;
     const isDeclaredShared = declaredSharedFiles.includes(file) && openDescriptorPath === null;
@@ -88,6 +91,11 @@ export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
 
 type BootFileInputs = Pick<NamedFileListingInputs, 'args' | 'workingDirectory'>;
 type FileUse = Pick<NamedFile, 'file' | 'use' | 'user'>;
+
+async function existingFiles(files: readonly FileUse[]): Promise<readonly FileUse[]> {
+  const statuses = await Promise.all(files.map(({ file }) => imageStatusOf(file)));
+  return files.filter((_, at) => statuses[at]?.isFile());
+}
 
 function readOnlyDiskFiles({
   drives,
