@@ -11,6 +11,7 @@ import { formatBytes, parseBytes } from '../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, formatTable, printResult } from './output.ts';
 import { unmanagedDomainLines } from './unmanaged-domains.ts';
+import { deletedVmLeftoverLines } from './vm-leftovers.ts';
 import { weakWatchdogWarnings } from './watchdog-warning.ts';
 
 interface DefineOptions extends ConnectionOptions {
@@ -39,8 +40,12 @@ export async function listDefinedVms(options: ConnectionOptions): Promise<void> 
 }
 
 export async function listClusterVms(options: ConnectionOptions): Promise<void> {
-  const [vms, unmanagedLines] = await withAgent(options, (client) =>
-    Promise.all([client.clusterVms(), unmanagedDomainLines(client, options)]),
+  const [vms, unmanagedLines, leftoverLines] = await withAgent(options, (client) =>
+    Promise.all([
+      client.clusterVms(),
+      unmanagedDomainLines(client, options),
+      deletedVmLeftoverLines(client, options),
+    ]),
   );
   const rows = vms.map((vm) => [
     vm.name,
@@ -59,7 +64,13 @@ export async function listClusterVms(options: ConnectionOptions): Promise<void> 
   printResult(
     options,
     vms,
-    [table, ...problemLines, ...weakWatchdogWarnings(vms), ...unmanagedLines].join('\n'),
+    [
+      table,
+      ...problemLines,
+      ...weakWatchdogWarnings(vms),
+      ...unmanagedLines,
+      ...leftoverLines,
+    ].join('\n'),
   );
 }
 
@@ -130,8 +141,12 @@ function addUndefineCommand(parent: Command): void {
   const description = 'remove the definition of a VM; a running VM keeps running';
   const command = addCommand(parent, 'undefine <vm>', description, 'dwcp vm undefine vm1');
   addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
-    await withAgent(options, (client) => client.defineVm(vm, null));
-    printResult(options, { vm, spec: null }, `${vm} is not defined any more`);
+    const leftoverLines = await withAgent(options, async (client) => {
+      await client.defineVm(vm, null);
+      return deletedVmLeftoverLines(client, options, vm);
+    });
+    const text = [`${vm} is not defined any more`, ...leftoverLines].join('\n');
+    printResult(options, { vm, spec: null }, text);
   });
 }
 

@@ -108,8 +108,8 @@ export interface StoppedVmHost {
     arrived: readonly string[] | null,
     done: Completion<void>,
   ): void;
-  /** Remembers the UEFI variables and TPM state that a VM, running or not, has just left here. */
-  noteDeparture(name: string, definition: Definition): void;
+  /** Remembers the UEFI variables and TPM state that a VM, running or not, has just left here, unless they are shared. */
+  noteDeparture(name: string, definition: Definition, sharedDisks: readonly string[]): void;
   /** Removes a domain that has left from libvirt. Its files stay. */
   retire(name: string, vm: StoppedVm, done: Completion<void>): void;
 }

@@ -5,6 +5,7 @@ import type { Parsed } from '../util/input/json.ts';
 import type { Steps } from '../util/steps.ts';
 import type { Clock } from './clock.ts';
 import type { FileFingerprint } from './file-content.ts';
+import type { LeftoverStore } from './leftovers.ts';
 
 export const VOLUMES_MAX = 512;
 /** It must fit into one message between hosts. */
@@ -96,6 +97,8 @@ export interface VolumeInspector {
   readonly domainFiles?: (done: Completion<readonly DomainFile[]>) => void;
   /** Absent if all hosts have the same files, as in simulations. */
   readonly contents?: FileContents;
+  /** Absent in simulations. */
+  readonly leftovers?: LeftoverStore;
 }
 
 export interface RememberedFileIdentity {

@@ -35,6 +35,9 @@ const offsets = few(fc.nat().map((block) => block * 4096));
 const blocks = optional(fc.record({ file, offsets, digests: few(text) }));
 const query = fc.record({ file, identity, digests: few(text), blocks, isProven: flag });
 const target = fc.record({ file, identity, machine: text, localId: text });
+const leftovers = few(
+  fc.record({ vm: name, file, kind: fc.constant('disk'), sizeBytes: count, keptBecause: text }),
+);
 const namedVm = fc.record({ vm: name });
 const boot = fc.record({ vm: name, stateIsLost: flag, isRepeated: flag });
 const copy = optional(fc.record({ checksum: count, mayHaveStaleFiles: flag }));
@@ -60,6 +63,8 @@ export const REQUESTS: Record<CallRequest['type'], fc.Arbitrary<object>> = {
   findTargetUser: fc.record({ target, except: text }),
   compareFile: fc.record({ file, samples: name, stamp: fc.option(name), digest: fc.option(name) }),
   readNvram: fc.record({ vm: name, file }),
+  listLeftovers: fc.record({ vm: name, onlyDeleted: flag }),
+  deleteLeftovers: namedVm,
 };
 
 export const ANSWERS: Partial<Record<CallRequest['type'], fc.Arbitrary<unknown>>> = {
@@ -89,4 +94,6 @@ export const ANSWERS: Partial<Record<CallRequest['type'], fc.Arbitrary<unknown>>
   findTargetUser: fc.option(fc.record({ vm: name, file, isUnreadable: flag })),
   compareFile: flag,
   readNvram: bytes,
+  listLeftovers: leftovers,
+  deleteLeftovers: leftovers,
 };

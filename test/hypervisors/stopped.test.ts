@@ -64,7 +64,7 @@ function admit(given: Pick<VmFile, 'file' | 'use'> & Partial<VmFile>, scene: Sce
   });
   if (scene.left !== undefined) {
     writeFileSync(file.file, scene.left);
-    host.noteDeparture('db', { kind: 'memory' });
+    host.noteDeparture('db', { kind: 'memory' }, []);
   }
   const image = { drive: 'vda', file: '/top', format: 'qcow2', isShared: true };
   const images = [{ ...image, backingFiles: file.use === 'state' ? [] : [file.file] }];

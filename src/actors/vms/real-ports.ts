@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path';
 import type { StartNodeOptions } from '../../api.ts';
+import { realLeftoverStore } from '../../hypervisors/host/leftovers.ts';
 import { requireMounts } from '../../hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
 import { listDomainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
@@ -31,6 +32,7 @@ import { DEFAULT_GUARD_SOCKET } from '../../ports/guard.ts';
 import type { GuestHandle } from '../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../ports/vmm/host.ts';
 import type { VmHostServices, VmSpec } from '../../ports/vms.ts';
+import type { DomainFile } from '../../ports/volumes.ts';
 import { kernelBootId } from '../../system/boot-id.ts';
 import { checkFenceDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
 import { socketGuard } from '../../system/guard.ts';
@@ -43,13 +45,15 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
   const handleFor = (vm: string, spec: VmSpec): GuestHandle =>
     guestHandleOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   const fenceDevices = new Map(Object.entries(fencing?.hosts ?? {}));
+  const domainFiles = (): Promise<readonly DomainFile[]> =>
+    listDomainFiles(options.libvirt?.socket);
   ImageRecords.buildIndex(dataDir);
   return {
     bootId: kernelBootId() || 'unknown',
     volumes: {
       ...realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
-      domainFiles: (done) =>
-        completeFromPromise(() => listDomainFiles(options.libvirt?.socket), done),
+      domainFiles: (done) => completeFromPromise(domainFiles, done),
+      leftovers: realLeftoverStore(dataDir, domainFiles),
       contents: realFileContents(options.libvirt?.socket),
     },
     processes: realProcessInspector(),

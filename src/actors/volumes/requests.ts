@@ -7,6 +7,7 @@ import {
   SAMPLES_MAX,
 } from '../../hypervisors/vmm/volumes/schemas.ts';
 import { fileFingerprintSchema } from '../../ports/file-content.ts';
+import { LEFTOVERS_MAX, leftoverFileSchema } from '../../ports/leftovers.ts';
 import { VOLUMES_MAX } from '../../ports/volumes.ts';
 import { VERDICTS } from '../../protocols/volumes/identity.ts';
 import type { Parsed } from '../../util/input/json.ts';
@@ -20,6 +21,7 @@ export type TargetUser = Parsed<typeof targetUserSchema>;
 export type VolumeRequest = Parsed<typeof requestSchema>;
 /** A request that needs nothing but the answering host's files. */
 export type FileRequest = Exclude<VolumeRequest, { readonly vm: string }>;
+export type LeftoverRequest = Extract<VolumeRequest, { readonly type: `${string}Leftovers` }>;
 export type VolumeAnswerTo<R extends VolumeRequest> = AnswerTo<R, typeof answerSchemas>;
 
 const pathSchema = z.string().startsWith('/').max(4096);
@@ -50,6 +52,8 @@ const targetUserSchema = z.object({
   isUnreadable: z.boolean().optional(),
 });
 
+const leftoversSchema = z.array(leftoverFileSchema).max(LEFTOVERS_MAX);
+
 const requestSchema = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('compareVolumes'),
@@ -59,6 +63,8 @@ const requestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('findTargetUser'), target: targetVolumeSchema, except: z.string() }),
   fileFingerprintSchema.extend({ type: z.literal('compareFile'), file: pathSchema }),
   z.object({ type: z.literal('readNvram'), vm: name, file: pathSchema }),
+  z.object({ type: z.literal('listLeftovers'), vm: z.string().max(256), onlyDeleted: z.boolean() }),
+  z.object({ type: z.literal('deleteLeftovers'), vm: name }),
 ]);
 
 const answerSchemas = {
@@ -67,6 +73,8 @@ const answerSchemas = {
   findTargetUser: targetUserSchema.nullable(),
   compareFile: z.boolean(),
   readNvram: z.instanceof(Uint8Array),
+  listLeftovers: leftoversSchema,
+  deleteLeftovers: leftoversSchema,
 };
 
 export const VOLUME_CALLS = { path: 'volumes', requestSchema, answerSchemas };

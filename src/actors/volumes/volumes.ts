@@ -8,6 +8,7 @@ import type {
   GuestDescription,
   MigrationRequestOptions,
 } from '../../ports/hypervisor.ts';
+import type { LeftoverReport } from '../../ports/leftovers.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Launch } from '../../ports/vmm/launch-data.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
@@ -15,7 +16,7 @@ import type { IdentifiedVolume, SourceFiles, VolumeInspector } from '../../ports
 import type { WriteWatch } from '../../ports/write-watch.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
-import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall, withTimeout } from '../../util/steps.ts';
 import { noAnswerError, PeerCalls } from '../calls.ts';
 import type { ShelfDependencies } from '../consensus/shelf.ts';
@@ -26,6 +27,7 @@ import type { PeerLinks } from '../router.ts';
 import type { NodeView } from '../view/view.ts';
 import { answerVolumeQueries, type ComparedVolume, pairWithAnswers } from './comparison.ts';
 import { compareFlushedVolumes, peerHasBlocks, samplesChangedSince } from './last-writes.ts';
+import { HostLeftovers } from './leftovers.ts';
 import {
   describeWithVolumes,
   findSharedVolumes,
@@ -37,6 +39,7 @@ import { VolumeRegistry } from './registry.ts';
 import { refuseUnsafeReplicas, warnOfUnidentifiedDevices } from './replicas.ts';
 import {
   type FileRequest,
+  type LeftoverRequest,
   VOLUME_CALLS,
   type VolumeAnswerTo,
   type VolumeComparison,
@@ -51,6 +54,8 @@ const SAMPLING_TIMEOUT_US = 10_000_000;
 const STOP_RECORD_TIMEOUT_US = 2_000_000;
 /** For a host that a start or a migration can do without. Both are awaited for much longer. */
 const PEER_ANSWER_TIMEOUT_MS = 5_000;
+/** Below the command line's timeout. A host that needs longer goes on deleting. */
+const DELETION_TIMEOUT_MS = 25_000;
 const PEERS_ASKED_MAX = 8;
 
 export interface VolumesDependencies extends ShelfDependencies {
@@ -76,6 +81,7 @@ export class HostVolumes {
   readonly calls: PeerCalls<VolumeRequest, typeof VOLUME_CALLS.answerSchemas>;
   readonly #dependencies: VolumesDependencies;
   readonly #volumeHost: VolumeInspector;
+  readonly #leftovers: HostLeftovers | undefined;
   /** The last failure to record or read each VM's samples. */
   readonly #failureByVm = new Map<string, SamplingFailure>();
 
@@ -85,6 +91,17 @@ export class HostVolumes {
     this.registry = new VolumeRegistry(dependencies, host, (files) =>
       this.#findFilesSharedWithPeers(files),
     );
+    this.#leftovers =
+      host.leftovers &&
+      new HostLeftovers({
+        self: dependencies.self,
+        host,
+        store: host.leftovers,
+        machine: () => dependencies.applied.machine,
+        registry: this.registry,
+        peers: () => [...dependencies.view.links.keys()],
+        ask: this.#askHosts.bind(this),
+      });
     this.calls = new PeerCalls(actors, VOLUME_CALLS, {
       ...dependencies,
       serve: (request, done, peer) => runSteps(host.clock, this.#answer(request, peer), done),
@@ -99,6 +116,25 @@ export class HostVolumes {
     mayAskHome = true,
   ): void {
     runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec, mayAskHome), done);
+  }
+
+  /** Asks these hosts to list or to delete their leftovers. */
+  *askForLeftovers(hosts: readonly string[], request: LeftoverRequest): Steps<LeftoverReport> {
+    const timeoutMs =
+      request.type === 'deleteLeftovers' ? DELETION_TIMEOUT_MS : PEER_ANSWER_TIMEOUT_MS;
+    const answers = yield* this.#askHosts(hosts, request, timeoutMs);
+    const outcomes = hosts.map((host) => ({
+      host,
+      outcome: answers.get(host) ?? failed<never>(linkDownError(host)),
+    }));
+    return {
+      files: outcomes.flatMap(({ host, outcome }) =>
+        outcome.ok ? outcome.value.map((each) => ({ host, ...each })) : [],
+      ),
+      unanswered: outcomes.flatMap(({ host, outcome }) =>
+        outcome.ok ? [] : { host, reason: outcome.error.message },
+      ),
+    };
   }
 
   sourceFilesOf(vm: string, source: string): SourceFiles {
@@ -195,10 +231,21 @@ export class HostVolumes {
     return description;
   }
 
-  #answer(request: VolumeRequest, peer: string): Steps<unknown> {
-    return request.type === 'readNvram'
-      ? this.#readNvram(request, peer)
-      : answerVolumeRequest(this.#volumeHost, request);
+  *#answer(request: VolumeRequest, peer: string): Steps<unknown> {
+    switch (request.type) {
+      case 'readNvram':
+        return yield* this.#readNvram(request, peer);
+      case 'listLeftovers':
+        return this.#leftovers ? yield* this.#leftovers.list(request) : [];
+      case 'deleteLeftovers': {
+        const { self, applied } = this.#dependencies;
+        if (peer !== self && applied.machine.eraVoting.era.engine === 'pbft')
+          throw new DwcpError('ERR_DWCP_UNSUPPORTED', `under PBFT, run the command on ${self}`);
+        return this.#leftovers ? yield* this.#leftovers.delete(request.vm) : [];
+      }
+      default:
+        return yield* answerVolumeRequest(this.#volumeHost, request);
+    }
   }
 
   /** UEFI variables can hold secrets, so only the destination of their VM gets them. */
@@ -212,10 +259,10 @@ export class HostVolumes {
   *#askHosts<R extends VolumeRequest>(
     hosts: readonly string[],
     request: R,
+    timeoutMs = PEER_ANSWER_TIMEOUT_MS,
   ): Steps<ReadonlyMap<string, Outcome<VolumeAnswerTo<R>>>> {
     const { self, links } = this.#dependencies;
     const answers = new Map<string, Outcome<VolumeAnswerTo<R>>>();
-    const timeoutMs = PEER_ANSWER_TIMEOUT_MS;
     const ask = (peer: string, done: Completion<VolumeAnswerTo<R>>): void => {
       if (peer !== self) return this.calls.call(peer, request, done, { timeoutMs });
       const steps = this.#answer(request, self) as Steps<VolumeAnswerTo<R>>;

@@ -35,6 +35,7 @@ import { catchUp, kindsKnownTo, listEvents } from './events.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
+import { answerLeftovers } from './leftovers.ts';
 import type { MethodName, Reply, Request } from './methods.ts';
 import {
   drainOptionsFromWire,
@@ -89,6 +90,7 @@ export const VM_ACTIONS: Readonly<Partial<Record<MethodName, string>>> = {
   claim: 'claimed',
   resumeDifferentVm: 'resumed despite its difference',
   discardKeptCopy: 'rid of its frozen copy',
+  deleteLeftovers: 'rid of its leftovers',
   migrate: 'migrated',
   migrateHeld: 'migrated',
 };
@@ -206,6 +208,9 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       isDrained
         ? node.maintenance.drain(host, goal ? drainOptionsFromWire(goal) : {})
         : node.maintenance.reopen(host),
+    listLeftovers: ({ vm, onlyDeleted }) =>
+      answerLeftovers(node, { type: 'listLeftovers', vm, onlyDeleted }),
+    deleteLeftovers: ({ vm }) => answerLeftovers(node, { type: 'deleteLeftovers', vm }),
     listStoppedVms: async ({ host }) => {
       const { vms, calls } = actorsOf(node);
       await calls.begin<void>((done) => vms.listings.catchUpAndParseDefinitions(done));

@@ -16,6 +16,7 @@ import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { listUnmanagedDomains, unmanagedDomainLines } from '../unmanaged-domains.ts';
 import { addAdoptCommand } from '../vm-adopt.ts';
+import { addLeftoversCommand } from '../vm-leftovers.ts';
 import { addLifecycleCommands, listClusterVms, listDefinedVms } from '../vm-lifecycle.ts';
 import { addProtectCommands } from '../vm-protect.ts';
 import { weakWatchdogWarnings } from '../watchdog-warning.ts';
@@ -37,6 +38,7 @@ export function addVmCommands(program: Command): void {
   addAdoptCommand(vm);
   addProtectCommands(vm);
   addReleaseCommand(vm);
+  addLeftoversCommand(vm);
   addClaimCommand(vm);
   addResolveCommand(vm);
   addConfirmCommand(vm);

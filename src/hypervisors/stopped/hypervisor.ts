@@ -9,6 +9,7 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { LoggedVm, StoppedLaunch, StoppedVm } from '../../ports/stopped-vm.ts';
+import type { StoredSpec } from '../../ports/vms.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
@@ -37,8 +38,12 @@ export class StoppedHypervisor implements Hypervisor {
     );
   }
 
-  noteDeparture(name: string, definition: StoppedVm['definition']): void {
-    this.#dependencies.host.noteDeparture(name, definition);
+  noteDeparture(name: string, spec: StoredSpec): void {
+    this.#dependencies.host.noteDeparture(
+      name,
+      spec,
+      spec.kind === 'memory' ? [] : spec.sharedDisks,
+    );
   }
 
   adopt(reference: GuestReference, done: Completion<Guest | null>): void {

@@ -35,10 +35,19 @@ export class LeftState {
 
   /** Whether the file is as this VM left it. */
   async has(vm: string, file: string): Promise<boolean> {
+    await this.#lastWrite;
     const note = await this.#read(vm);
     const hash = await hashOf(file);
     // A note of 0.4.0 has nothing but the hashes.
     return hash !== null && note.includes(hash);
+  }
+
+  /** The files that are as this VM left them. */
+  async unchangedFilesOf(vm: string): Promise<readonly string[]> {
+    const files: string[] = [];
+    for (const { file, hash } of await this.#entriesOf(vm))
+      if ((await hashOf(file)) === hash) files.push(file);
+    return files;
   }
 
   async #write(vm: string, paths: readonly string[]): Promise<void> {
@@ -57,17 +66,12 @@ export class LeftState {
   }
 
   async #entriesOf(vm: string): Promise<z.infer<typeof noteSchema>> {
-    const note = await this.#readNow(vm);
+    const note = await this.#read(vm);
     const entries = attempt(() => noteSchema.parse(JSON.parse(note)));
     return entries.ok ? entries.value : [];
   }
 
   async #read(vm: string): Promise<string> {
-    await this.#lastWrite;
-    return this.#readNow(vm);
-  }
-
-  async #readNow(vm: string): Promise<string> {
     return String((await storage.readFile(this.#pathOf(vm)).catch(nullIfAbsentOrDenied)) ?? '');
   }
 

@@ -22,6 +22,7 @@ import type { DomainFile } from '../../../ports/volumes.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
+import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { shell } from '../../../util/shell.ts';
@@ -76,7 +77,7 @@ export function realStoppedVmHost(options: RealStoppedVmOptions): StoppedVmHost 
       completeFromPromise(() => host.receive(incoming, rest), done),
     settle: (name, vm, arrived, done) =>
       completeFromPromise(() => host.settle(name, vm, arrived), done),
-    noteDeparture: (name, definition) => host.noteDeparture(name, definition),
+    noteDeparture: (name, definition, shared) => host.noteDeparture(name, definition, shared),
     retire: (name, vm, done) => completeFromPromise(() => host.retire(name, vm), done),
   };
 }
@@ -127,9 +128,15 @@ class RealStoppedVms {
     return (await driver.requireNeeds?.(definition, paths)) ?? [];
   }
 
-  noteDeparture(name: string, definition: StoppedVm['definition']): void {
-    const driver = this.#driverOf(definition);
-    void this.#left.note(name, async () => statePathsOf(await driver.filesOf(definition, [])));
+  noteDeparture(
+    name: string,
+    definition: StoppedVm['definition'],
+    shared: readonly string[],
+  ): void {
+    void this.#left.note(name, async () => {
+      const named = await this.#driverOf(definition).filesOf(definition, []);
+      return statePathsOf(named).filter((path) => !isDeclaredShared(path, shared));
+    });
   }
 
   async #admitState({ name: vm, logged }: Description, disk: CopiedDisk): Promise<void> {

@@ -104,11 +104,14 @@ export class ImageRecords implements ImageRecordStore {
     this.#host.files.sync([this.#directory, dirname(this.#directory)], done);
   }
 
+  /** The VMs that have a directory. */
+  vms(): readonly string[] {
+    return listRecordFiles(this.#host.files, this.#directory);
+  }
+
   all(): readonly StoredImageRecord[] {
     // One VM's damaged record must not stop the others.
-    return listRecordFiles(this.#host.files, this.#directory).flatMap((vm) =>
-      newestFirst(this.#readRecordsOf(vm)),
-    );
+    return this.vms().flatMap((vm) => newestFirst(this.#readRecordsOf(vm)));
   }
 
   /** Throws if a record is unreadable, because it may say that an image is out of date. */
@@ -148,7 +151,7 @@ export class ImageRecords implements ImageRecordStore {
 
   #indexNewRecords(): void {
     const { indexedVms, imageByRecordPath } = this.#index;
-    for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
+    for (const vm of this.vms()) {
       if (indexedVms.has(vm)) continue;
       for (const path of this.#recordPathsOf(vm))
         if (!imageByRecordPath.has(path)) this.#read(path);

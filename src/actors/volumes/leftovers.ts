@@ -1,0 +1,111 @@
+/**
+ * Lists and deletes what VMs have left on this host. A file counts only while the log has its VM
+ * elsewhere, and is deleted only if no host turns out to use it.
+ */
+
+import { LEFTOVERS_MAX, type LeftoverFile, type LeftoverStore } from '../../ports/leftovers.ts';
+import type { UsedVolume, VolumeInspector } from '../../ports/volumes.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { overlaps } from '../../protocols/volumes/identity.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { call, type Steps } from '../../util/steps.ts';
+import type { VolumeRegistry } from './registry.ts';
+import { type AskHosts, identifyTarget } from './target-users.ts';
+
+export interface LeftoverDependencies {
+  readonly self: string;
+  readonly host: VolumeInspector;
+  readonly store: LeftoverStore;
+  readonly machine: () => Pick<OwnershipMachine, 'get' | 'histories'>;
+  readonly registry: Pick<VolumeRegistry, 'vmExists' | 'loggedVolumesFor'>;
+  readonly peers: () => readonly string[];
+  readonly ask: AskHosts;
+}
+
+export interface LeftoverQuery {
+  /** Empty for all VMs. */
+  readonly vm: string;
+  /** Only of the VMs that the cluster no longer has. */
+  readonly onlyDeleted: boolean;
+}
+
+export class HostLeftovers {
+  readonly #dependencies: LeftoverDependencies;
+
+  constructor(dependencies: LeftoverDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  *list({ vm: wanted, onlyDeleted }: LeftoverQuery): Steps<readonly LeftoverFile[]> {
+    const { store, registry } = this.#dependencies;
+    const vms = store
+      .vms()
+      .filter((vm) => (wanted === '' || vm === wanted) && !(onlyDeleted && registry.vmExists(vm)))
+      .filter((vm) => this.#isElsewhere(vm));
+    const files = yield* call<readonly LeftoverFile[]>((done) => store.list(vms, done));
+    if (files.length > LEFTOVERS_MAX)
+      throw new DwcpError('ERR_DWCP_LIMIT', `it has more than ${LEFTOVERS_MAX}, so name a VM`);
+    return files.filter((each) => !this.#isCurrentImage(each));
+  }
+
+  /** Returns every file, with `keptBecause` set for those that are still there. */
+  *delete(vm: string): Steps<readonly LeftoverFile[]> {
+    const { store } = this.#dependencies;
+    const results: LeftoverFile[] = [];
+    for (const leftover of yield* this.list({ vm, onlyDeleted: false })) {
+      const mayDelete = (): boolean => this.#isElsewhere(vm) && !this.#isCurrentImage(leftover);
+      const keptBecause =
+        leftover.keptBecause ||
+        (yield* this.#objectionOfLog(leftover)) ||
+        (yield* this.#objectionOfPeers(leftover)) ||
+        (yield* call<string>((done) => store.delete(leftover, mayDelete, done)));
+      results.push({ ...leftover, keptBecause });
+    }
+    return results;
+  }
+
+  /** On a VM's last host, a record may be the mark of an aborted migration on the only copy. */
+  #isElsewhere(vm: string): boolean {
+    const { self, machine } = this.#dependencies;
+    const [ownership, history] = [machine().get(vm), machine().histories.get(vm)];
+    const hosts = [ownership?.owner, ownership?.migration?.to];
+    return ![...hosts, history?.lastOwner, history?.unreportedOn].includes(self);
+  }
+
+  #isCurrentImage({ vm, file }: LeftoverFile): boolean {
+    const { self, machine } = this.#dependencies;
+    const images = machine().histories.get(vm)?.images ?? [];
+    return images.some((image) => image.file === file && (image.host ?? self) === self);
+  }
+
+  *#objectionOfLog({ vm, file }: LeftoverFile): Steps<string> {
+    const used: readonly UsedVolume[] = yield* this.#dependencies.registry
+      .loggedVolumesFor(vm)
+      .volumesOfOtherVms();
+    const user = used.find((each) => each.file === file && each.isIdentifiedByLocalPath);
+    return user === undefined ? '' : `"${user.vm}" has that path too`;
+  }
+
+  /** Storage may be shared without anybody having declared it. */
+  *#objectionOfPeers({ vm, file, kind }: LeftoverFile): Steps<string> {
+    const { host, machine, registry, peers, ask } = this.#dependencies;
+    const target = yield* identifyTarget(host, file);
+    if (target === null) return '';
+    const users = yield* ask(peers(), { type: 'findTargetUser', target, except: '' });
+    const lastHost = machine().histories.get(vm)?.lastOwner;
+    if (registry.vmExists(vm) && lastHost !== undefined && !users.has(lastHost))
+      return `it may be the only copy, because ${lastHost} is unreachable`;
+    for (const [peer, user] of users) {
+      if (!user.ok || user.value?.isUnreadable) return `${peer} cannot tell whether it uses it`;
+      if (user.value !== null) return `"${user.value.vm}" uses it on ${peer}`;
+    }
+    if (kind !== 'state') return '';
+    // State keeps its path, so a host that sees this very file has no other.
+    for (const [peer, found] of yield* ask(peers(), { type: 'identifyTarget', file })) {
+      if (!found.ok) return `${peer} cannot tell whether it uses it`;
+      if (found.value && overlaps(found.value.identity, target.identity))
+        return `${peer} sees the same file`;
+    }
+    return '';
+  }
+}
