@@ -5,7 +5,6 @@
 
 import { resolve } from 'node:path';
 import type { StartNodeOptions } from '../../api.ts';
-import { realLeftoverStore } from '../../hypervisors/host/leftovers.ts';
 import { requireMounts } from '../../hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
 import { listDomainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
@@ -23,6 +22,7 @@ import { qemuGuest } from '../../hypervisors/qemu/driver/handle.ts';
 import { DEFAULT_QEMU } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { checkTpmBoot } from '../../hypervisors/qemu/tpm/boot.ts';
+import { realLeftoverStore } from '../../hypervisors/stopped/real/leftovers.ts';
 import { imageDirectoriesOf } from '../../hypervisors/storage/image-directories.ts';
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';

@@ -1,16 +1,16 @@
 /** The real implementation of `LeftoverStore`, for every kind of VM. */
 
-import { LEFTOVERS_MAX, type LeftoverFile, type LeftoverStore } from '../../ports/leftovers.ts';
-import type { StoredImageRecord } from '../../ports/vmm/disk-images.ts';
-import type { DomainFile } from '../../ports/volumes.ts';
-import { completeFromPromise, toPromise } from '../../util/promised.ts';
-import { LeftState } from '../libvirt/real/left-state.ts';
-import { fileIdentityOf, inspectImage, isNetworkFileSystem } from '../storage/image-files.ts';
-import { storage } from '../storage/storage.ts';
-import { readBackingChain } from '../vmm/allowed-paths.ts';
-import { deletePartialImages } from '../vmm/disks/image-changes.ts';
-import { ImageRecords } from '../vmm/disks/images/records.ts';
-import { realImageStore } from '../vmm/disks/real-images.ts';
+import { LEFTOVERS_MAX, type LeftoverFile, type LeftoverStore } from '../../../ports/leftovers.ts';
+import type { StoredImageRecord } from '../../../ports/vmm/disk-images.ts';
+import type { DomainFile } from '../../../ports/volumes.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { LeftState } from '../../libvirt/real/left-state.ts';
+import { fileIdentityOf, inspectImage, isNetworkFileSystem } from '../../storage/image-files.ts';
+import { storage } from '../../storage/storage.ts';
+import { readBackingChain } from '../../vmm/allowed-paths.ts';
+import { deletePartialImages } from '../../vmm/disks/image-changes.ts';
+import { ImageRecords } from '../../vmm/disks/images/records.ts';
+import { realImageStore } from '../../vmm/disks/real-images.ts';
 
 type ListDomainFiles = () => Promise<readonly DomainFile[]>;
 
