@@ -319,7 +319,9 @@ export class DomainSource {
 
 function lateSuspendError(vm: string): DwcpError {
   const what = `"${vm}" was paused just before its switchover`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'It stays paused. Migrate it again.' });
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'It stays paused. Migrate it again.',
+  });
 }
 
 function setDowntimeLimit(tag: Tag, ms: number): QemuProcessEffect<Tag> {
