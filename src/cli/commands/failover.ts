@@ -7,6 +7,7 @@ export function addFailoverCommands(program: Command): void {
   const failover = program
     .command('failover')
     .description('suspend failover for the whole cluster, and resume it');
+  failover.addHelpText('after', '\nExample:\n  dwcp failover suspend');
   const suspend = addCommand(
     failover,
     'suspend',
