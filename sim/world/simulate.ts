@@ -1,5 +1,7 @@
 /** Runs one seed, from set-up to the final audit. */
+
 import { assert } from '../../src/util/assert.ts';
+import { refuseUnknownOptions } from '../../src/util/input/options.ts';
 import { drawPlan } from '../arbitraries.ts';
 import { Clients, type Workload } from './clients.ts';
 import { type DecisionLog, Decisions, type ReplayFit } from './decisions.ts';
@@ -63,6 +65,18 @@ export interface RunConfiguration {
   readonly timing: Timing;
 }
 
+const OPTION_NAMES: readonly (keyof SimulateOptions)[] = [
+  'seed',
+  'plan',
+  'workload',
+  'timing',
+  'hosts',
+  'decisions',
+  'recordDecisions',
+  'onEvent',
+  'witness',
+];
+
 const DEFAULT_TIMING: Timing = {
   setUpUs: 2_000_000,
   chaosUs: 60_000_000,
@@ -121,6 +135,7 @@ export function simulate<I, O>(
   scenario: Scenario<I, O>,
   options: SimulateOptions,
 ): SimulationResult {
+  refuseUnknownOptions(options, OPTION_NAMES);
   const startedMs = performance.now();
   using promises = isAsync(scenario) ? null : new PromiseGuard();
   const configuration = configure(scenario, options);

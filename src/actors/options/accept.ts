@@ -14,9 +14,12 @@ import {
   type PeerAddress,
   type StartNodeOptions,
 } from '../../api.ts';
+import type { ContentCacheOptions } from '../../ports/content-cache.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
 import type { Guarded } from '../../ports/lease.ts';
+import type { LibvirtSettings } from '../../ports/libvirt/daemon.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
+import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { SETTINGS } from '../../protocols/settings/table.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { refuseUnknownOptions } from '../../util/input/options.ts';
@@ -139,10 +142,10 @@ const nodeOptionsSchema = optionsSchema<StartNodeOptions>(
     fencing: optionsSchema(FENCING_OPTIONS).nullable(),
     shutdown: optionsSchema(SHUTDOWN_OPTIONS).nullable(),
     linkModeRules: optionsSchema(MODE_RULE_OPTIONS).nullable(),
-    // These are checked where they are used.
-    qemu: z.unknown(),
-    libvirt: z.unknown(),
-    contentCache: z.unknown(),
+    // These values are checked where they are used.
+    qemu: namesSchema<QemuBinary>(['binary', 'args', 'env', 'allow']),
+    libvirt: namesSchema<LibvirtSettings>(['socket', 'sharedRam', 'allow']),
+    contentCache: namesSchema<ContentCacheOptions>(['dir', 'maxBytes', 'secretFile']),
     actors: z.unknown(),
     labels: z.unknown(),
     logger: z.unknown(),
@@ -226,6 +229,14 @@ function optionsSchema<T>(
     },
     z.object(Object.fromEntries(fields), 'an object'),
   ) as z.ZodType<T>;
+}
+
+/** Checks only the names of the options. */
+function namesSchema<T>(names: readonly (keyof T & string)[]): z.ZodType {
+  return z.custom((input) => {
+    refuseUnknownOptions(input, names);
+    return true;
+  });
 }
 
 function duplicateIdError(optionPath: string, id: string): DwcpError {

@@ -1,5 +1,7 @@
 /** A replica's limits and timeouts, their defaults and their validation. */
+
 import { assert } from '../../util/assert.ts';
+import { refuseUnknownOptions } from '../../util/input/options.ts';
 
 /** Bounds on a replica's messages, queues and log. Each has a default. */
 export interface RaftLimits {
@@ -72,6 +74,7 @@ export const DEFAULT_TIMING: RaftTiming = {
 const LIMITS_THAT_MAY_BE_ZERO = ['snapshotEveryEntries', 'keptTailEntries', 'keptTailBytes'];
 
 export function checkedLimits(overrides: Partial<RaftLimits> | undefined): RaftLimits {
+  refuseUnknownOptions(overrides, Object.keys(DEFAULT_LIMITS));
   const limits = { ...DEFAULT_LIMITS, ...overrides };
   for (const [name, value] of Object.entries(limits)) {
     const minimum = LIMITS_THAT_MAY_BE_ZERO.includes(name) ? 0 : 1;
@@ -84,6 +87,7 @@ export function checkedLimits(overrides: Partial<RaftLimits> | undefined): RaftL
 }
 
 export function checkedTiming(overrides: Partial<RaftTiming> | undefined): RaftTiming {
+  refuseUnknownOptions(overrides, [...Object.keys(DEFAULT_TIMING), 'restUs', 'promptElectionUs']);
   const timing = { ...DEFAULT_TIMING, ...overrides };
   for (const [name, value] of Object.entries(timing)) {
     assert(Number.isSafeInteger(value) && value > 0, `${name} is a positive integer`);

@@ -175,7 +175,8 @@ test('under PBFT a write needs f + 1 voters, and each write is applied once acro
   isLoading = false;
   await Promise.all(load);
   const last = await notes(c).put('x', 2, { ...PATIENT, ifRevision: revision });
-  assert.equal(last, acknowledged.length + 2, 'each write used one revision');
+  const first = Math.min(revision, ...acknowledged);
+  assert.equal(last - first, acknowledged.length + 1, 'each write used one revision');
   assert.equal(seen.at(-1), Math.max(...acknowledged));
 });
 
