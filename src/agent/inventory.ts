@@ -17,6 +17,7 @@ export interface ClusterVm {
     | GuestStatus['state']
     | 'migrating'
     | 'stopped'
+    | 'deleted'
     | 'off'
     | 'unreachable'
     | 'unknown';
@@ -55,6 +56,7 @@ interface DefinedVm {
   readonly memoryBytes: number;
   readonly autostart?: boolean;
   readonly isUnconfirmed?: boolean;
+  readonly isDeleted?: boolean;
   readonly lastHost?: string;
 }
 
@@ -92,8 +94,11 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
   const downHosts = new Set(
     members.flatMap(({ host, connected }) => (connected === false ? host : [])),
   );
-  const offStateOf = (vm: string): ClusterVm['state'] =>
-    node.mayStartByItself?.(vm) && !definitionsByVm.get(vm)?.isUnconfirmed ? 'off' : 'stopped';
+  const offStateOf = (vm: string): ClusterVm['state'] => {
+    const { isDeleted, isUnconfirmed } = definitionsByVm.get(vm) ?? {};
+    if (isDeleted) return 'deleted';
+    return node.mayStartByItself?.(vm) && !isUnconfirmed ? 'off' : 'stopped';
+  };
   const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
     if (downHosts.has(owner.owner)) return 'unreachable';
     const isOff = !guest && guestsByHost.has(owner.owner) && !node.mayStillRun?.(owner.vm);

@@ -75,6 +75,8 @@ function reasonsOf({ state, host, waitsFor, problems = [], events }: VmDetails):
   const reasons = [waitsFor ?? [], problems.map(({ text }) => text)].flat();
   if (reasons.length > 0) return reasons;
   if (state === 'unreachable') return [`${host} does not answer, and the VM may still run there`];
+  if (state === 'deleted')
+    return ['libvirt no longer has it; "vm start" brings it back, and "vm undefine" forgets it'];
   const stop = events.findLast(({ kind }) => kind === 'stop' || kind === 'start');
   if (stop === undefined || (state !== 'stopped' && state !== 'off')) return [];
   const { what, by, why } = eventColumns(stop);

@@ -1,6 +1,6 @@
 /** libvirt's domains as VMs of the cluster: what the log keeps of one, and what a host must do for it. */
 
-import type { Completion, DwcpError } from '../util/errors.ts';
+import type { Completion, DwcpError, Outcome } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 import type { DomainId } from './libvirt/daemon.ts';
 import type { SavedMemories } from './libvirt/saved-memory.ts';
@@ -74,6 +74,8 @@ export interface DefinedDomain {
   readonly autostart: boolean;
   /** Present after a restore or a recovery, until an operator confirms the VM. */
   readonly isUnconfirmed?: boolean;
+  /** Present if it was deleted in libvirt. It stays off until `vms.start` brings it back. */
+  readonly isDeleted?: boolean;
 }
 
 /** A managed domain, as {@link Domains.summaries} lists it. */
@@ -97,8 +99,14 @@ export interface DomainSpec {
   readonly firmwareState?: readonly string[] | undefined;
   /** The revision of the VM's history at which an operator declared the disks in `xml` current. */
   readonly currentAt?: number | undefined;
-  /** That host's libvirt has given the name to a domain with another UUID. */
-  readonly isReplaced?: boolean | undefined;
+  /** The metadata of its snapshots and checkpoints, compressed and in base64. Absent if it has none. */
+  readonly snapshots?: string | undefined;
+  /** That host's libvirt had the autostart and the snapshots too. Absent after 0.4.0 or a restore. */
+  readonly isInstalled?: true | undefined;
+  /** That host's libvirt no longer has the domain under this name. It counts until the VM runs again. */
+  readonly isDeleted?: true | undefined;
+  /** The name that it has there instead, until the cluster's VM has it too. */
+  readonly renamedTo?: string | undefined;
   /** Overlays that the VM was seen to run without, such as those of finished backups. */
   readonly unusedOverlays?: readonly DomainOverlay[] | undefined;
 }
@@ -123,6 +131,12 @@ export interface ReportedDomain extends ListedDomain {
   readonly failure?: string | undefined;
 }
 
+/** A domain as its host listed it during its shutdown. */
+export interface DepartedDomain extends DomainId {
+  /** The locations of its writable disks. */
+  readonly disks: readonly string[];
+}
+
 export interface ActiveDomain extends DomainId {
   readonly pid: number;
   readonly disks: readonly WritableDisk[];
@@ -138,6 +152,8 @@ export interface LocalDomain
   /** The shared disks in this host's record of an active domain. Absent if it can read no record. */
   readonly recordedSharedDisks?: readonly string[] | undefined;
   readonly autostart: boolean;
+  /** As in `DomainSpec`. A failure to read them does not hide the rest. */
+  readonly snapshots: Outcome<string | undefined>;
 }
 
 /** What libvirt's hook asks before a domain gets a QEMU. */
@@ -169,9 +185,15 @@ export interface DomainHook {
   ): () => void;
 }
 
-export interface DomainStartOptions {
-  /** The domain starts from libvirt's own definition, not from the log's. */
+export interface InstallOptions {
+  /** libvirt's own definition counts, if it has one, and not the log's. */
   readonly isHome: boolean;
+  /** That definition has got the log's autostart and snapshots before. */
+  readonly isInstalled: boolean;
+  readonly autostart: boolean;
+}
+
+export interface DomainStartOptions extends InstallOptions {
   /** A shared disk, beside which the domain's UEFI variables move first. */
   readonly nvramNeighbor?: string | undefined;
   /** The log proves that the domain's `savedMemories` are current. It then starts from them, parked. */
@@ -179,6 +201,8 @@ export interface DomainStartOptions {
   readonly onProgress?: OnProgress;
   readonly onMemoryLost?: (error: DwcpError) => void;
 }
+
+export type DroppedSpec = Pick<DomainSpec, 'uuid' | 'xml' | 'snapshots'>;
 
 /** This host's libvirt. A call about a domain waits while the hook runs for that domain. */
 export interface LocalLibvirt {
@@ -197,8 +221,12 @@ export interface LocalLibvirt {
   /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */
   read(name: string, done: Completion<LocalDomain | null>): void;
   define(xml: string, done: Completion<void>): void;
-  /** Keeps disks, NVRAM and TPM state. Saved memory, and a definition other than `spec`, are set aside. */
-  undefine(name: string, spec: Pick<DomainSpec, 'xml'>, done: Completion<void>): void;
+  /** Gives libvirt what it lacks of the log's definition, autostart and snapshots, as `start` does. */
+  install(name: string, spec: DomainSpec, options: InstallOptions, done: Completion<void>): void;
+  /** Keeps disks, NVRAM and TPM state. Saved memory, and what `spec` does not have, are set aside. */
+  undefine(name: string, spec: DroppedSpec, done: Completion<void>): void;
+  /** Stores the XML in this host's data directory, and tells the operator where. */
+  keepDefinition(id: DomainId, xml: string, done: Completion<void>): void;
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
   readonly declareSharedDisks?:

@@ -40,6 +40,7 @@ function hostWithOldDefinition(t: TestContext) {
       lookup: (_name, done) => done(succeeded(ID)),
       xml: (_id, _flags, done) => done(succeeded(xml)),
       undefine: (_id, done) => done(succeeded(rmSync(join(saves, 'vm.save'), { force: true }))),
+      snapshots: (_id, done) => done(succeeded([])),
       close: () => {},
     };
     const connect = (done: Completion<LibvirtConnection>): void =>

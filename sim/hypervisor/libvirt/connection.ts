@@ -93,8 +93,9 @@ export class SimConnection implements LibvirtConnection {
   undefine(id: DomainId, done: Completion<void>): void {
     this.#modify('undefine', id, done, (domain, reply) => {
       if (domain.definition === null) return reply(refusal('cannot undefine transient domain'));
-      domain.definition = null;
-      domain.autostart = false;
+      if (domain.qemu === null && domain.snapshots.length > 0)
+        return reply(refusal('cannot delete inactive domain with snapshots'));
+      domain.undefine();
       reply(DONE);
     });
   }
@@ -170,6 +171,12 @@ export class SimConnection implements LibvirtConnection {
       domain.snapshots = [...domain.snapshots, snapshot];
       reply(DONE);
     });
+  }
+
+  isCheckpointIntact(id: DomainId, { name }: Snapshot, done: Completion<boolean>): void {
+    this.#modify('validateCheckpoint', id, done, ({ qemu }, reply) =>
+      reply(qemu ? succeeded(this.#daemon.isBitmapIntact(name)) : notRunningError()),
+    );
   }
 
   deleteSnapshotMetadata(id: DomainId, { kind, name }: Snapshot, done: Completion<void>): void {

@@ -82,6 +82,13 @@ export class SimDomain {
     return { state: 'paused', pausedBy: isOwn ? 'migration' : 'user' };
   }
 
+  /** `virsh undefine --snapshots-metadata --checkpoints-metadata`. */
+  undefine(): void {
+    this.definition = null;
+    this.autostart = false;
+    if (this.qemu === null) this.snapshots = [];
+  }
+
   /** Runs `work` as soon as `isFree` holds. Call `changed` whenever it may have come to hold. */
   when(isFree: () => boolean, work: () => void): void {
     if (isFree()) work();

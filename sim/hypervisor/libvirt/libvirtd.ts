@@ -4,8 +4,10 @@
  */
 
 import type { DomainId } from '../../../src/ports/libvirt/daemon.ts';
+import { withDomainName } from '../../../src/protocols/libvirt/definition.ts';
 import { MIGRATION_ID_ELEMENT } from '../../../src/protocols/libvirt/hook.ts';
 import { parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
+import { assert } from '../../../src/util/assert.ts';
 import { type Completion, outcomeOf, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
@@ -38,6 +40,8 @@ export class SimLibvirtd {
   onHang: (domain: SimDomain) => void = () => {};
   /** The ownership epoch under which a new QEMU would run. Only the checkers read it. */
   epochOf: (vm: string) => number = () => 0;
+  /** Whether the disks have the checkpoint's bitmap. */
+  isBitmapIntact: (checkpoint: string) => boolean = () => true;
   readonly #domains = new Map<string, SimDomain>();
   #generation = 0;
   #backlog: (() => void)[] = [];
@@ -114,6 +118,19 @@ export class SimLibvirtd {
     const domain = this.entryFor(xml);
     domain.definition = xml;
     return domain.id;
+  }
+
+  /** `virsh domrename` of a domain that is off. */
+  rename(domain: SimDomain, name: string): SimDomain {
+    const { definition, autostart, snapshots } = domain;
+    assert(definition !== null && domain.qemu === null, 'only a domain that is off is renamed');
+    domain.undefine();
+    const renamed = this.entryFor(withDomainName(definition, name));
+    return Object.assign(renamed, {
+      definition: withDomainName(definition, name),
+      autostart,
+      snapshots,
+    });
   }
 
   start(domain: SimDomain, done: Completion<void>): void {

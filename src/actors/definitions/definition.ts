@@ -105,7 +105,10 @@ const domainSchema: z.ZodType<DomainSpec> = z.object({
   isSaved: z.boolean(),
   firmwareState: z.array(name).optional(),
   currentAt: amount.optional(),
-  isReplaced: z.boolean().optional(),
+  snapshots: z.string().optional(),
+  isInstalled: z.literal(true).optional(),
+  isDeleted: z.literal(true).optional(),
+  renamedTo: z.string().optional(),
   unusedOverlays: z.array(z.object({ file: name, modifiedMs: z.number() })).optional(),
 });
 
@@ -126,12 +129,19 @@ function definitionEventOf(
     return after.spec.kind === 'libvirt'
       ? { kind: 'adoption', vm, host: after.spec.host }
       : change('defined');
+  const removal = removalOf(after.spec);
+  if (removal !== removalOf(before.spec)) return change(removal ?? 'defined again in libvirt');
   if (before.wantsProtection !== after.wantsProtection)
     return change(`protection ${after.wantsProtection ? 'on' : 'off'}`);
   if (!before.autostart !== !after.autostart)
     return change(`autostart ${after.autostart ? 'on' : 'off'}`);
   const argsOf = ({ spec }: Definition): string => JSON.stringify('args' in spec && spec.args);
   return argsOf(before) === argsOf(after) ? null : change("QEMU's arguments changed");
+}
+
+function removalOf(spec: StoredSpec): string | null {
+  if (spec.kind !== 'libvirt' || !spec.isDeleted) return null;
+  return spec.renamedTo === undefined ? 'deleted in libvirt' : `renamed to ${spec.renamedTo}`;
 }
 
 export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {

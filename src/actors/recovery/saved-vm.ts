@@ -8,6 +8,7 @@ import type { VmRules } from '../../ports/placement.ts';
 import type { VolumeRecord } from '../../protocols/vms/boot-volumes.ts';
 import { refusalToBoot } from '../../protocols/vms/domains/boot.ts';
 import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
+import { isDeletedSpec } from '../../protocols/vms/domains/mirror.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { type Definition, savedHistoryOf, writableImagesOf } from '../definitions/definition.ts';
 import { domainContentsOf, requiredStateOf } from '../definitions/domain-contents.ts';
@@ -39,9 +40,11 @@ export function portableDefinition(
     const host = homeHostOf(spec, history) ?? spec.host;
     const firmwareState = requiredStateOf(spec, history);
     const refusal = refusalOf(outcomeOf(() => checkDomainFiles(vm, spec, history)));
+    // The hosts may be new, so a domain that their libvirt lacks was not deleted.
+    const marks = { isInstalled: undefined, isDeleted: isDeletedSpec(spec, history) || undefined };
     return {
       ...rest,
-      spec: { ...spec, host, epoch: 0, currentAt: undefined, firmwareState },
+      spec: { ...spec, ...marks, host, epoch: 0, currentAt: undefined, firmwareState },
       savedHistory: { refusal: refusal ?? earlierRefusal },
     };
   }

@@ -37,6 +37,8 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
   readonly savesDomains: () => boolean;
   /** Brings the log up to date with a domain, so that no other host starts one that has saved memory. */
   readonly reconcileDomain: (vm: string, done: Completion<void>) => void;
+  /** Tells the log which domains this host has. It gives up after a moment. */
+  readonly reportDeparture: (done: Completion<void>) => void;
   readonly log: HostKnowledge['log'];
   /** For a parked VM that never runs again. */
   readonly leaveGuard: (vm: string, done: Completion<void>) => void;
@@ -87,7 +89,12 @@ class ShutdownActor {
       return this.#onSaveEnded(message.vm, message.outcome, context);
     if (message.type === 'flush') {
       const onCaughtUp = context.completion<unknown>(() => ({ type: 'settled' }));
-      return context.effect(() => this.#catchUpLog(onCaughtUp));
+      const { reportDeparture } = this.#dependencies;
+      return context.effect(() =>
+        this.#catchUpLog((caughtUp) =>
+          caughtUp.ok ? reportDeparture(onCaughtUp) : onCaughtUp(caughtUp),
+        ),
+      );
     }
     if (message.type === 'prepare') this.#isPowerOff = message.isPowerOff === true;
     const effects = core.step(message.type === 'settled' ? 'settled' : this.#poll(context));

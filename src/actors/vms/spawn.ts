@@ -12,9 +12,9 @@ import type { VmSurvival } from '../../ports/vms.ts';
 import type { OverdueVm } from '../../protocols/events/pauses.ts';
 import { leaseLostError } from '../../protocols/ownership/guards.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
 import { DomainDiscovery } from '../../protocols/vms/domains/discovery.ts';
 import { ReconcileDomain } from '../../protocols/vms/domains/reconcile.ts';
+import { ReleaseDomain } from '../../protocols/vms/domains/release.ts';
 import { UnmanagedDomains } from '../../protocols/vms/domains/unmanaged.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
@@ -37,7 +37,7 @@ import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { runSteps, runStepsWithoutClock } from '../../util/steps.ts';
+import { runSteps, runStepsWithoutClock, withTimeout } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
 import { noAnswerError, PeerCalls, tellOrFail } from '../calls.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -51,6 +51,7 @@ import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn
 import { askAllHosts } from './ask-all.ts';
 import { coverageWatchActor } from './coverage-watch.ts';
 import { VmDefinitionReader } from './definition-reader.ts';
+import { reportDeparture } from './domains/departure.ts';
 import { domainDiscoveryActor } from './domains/discovery.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
@@ -106,6 +107,7 @@ export interface VmsDependencies
 }
 
 const DONE_INPUT: VmInput = { type: 'done' };
+const DEPARTURE_REPORT_TIMEOUT_US = 5_000_000;
 
 export class VmSubsystem {
   readonly knowledge: HostKnowledge;
@@ -142,6 +144,8 @@ export class VmSubsystem {
     this.domains = new HostDomains({
       ...dependencies,
       definitions: this.#definitions,
+      rules: dependencies.placement.rules,
+      knowledge: () => this.knowledge,
       releaseGuest: (guestName, done) =>
         tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
@@ -213,6 +217,21 @@ export class VmSubsystem {
             ? tellOrFail(this.#lease.actor, { type: 'abandon', vm, done }, done)
             : done(succeeded(undefined)),
         savesDomains: () => ports.domains?.savesAtShutdown() === true,
+        reportDeparture: (done) => {
+          const steps = reportDeparture(
+            ports.domains,
+            domains.documents,
+            knowledge,
+            dependencies.bootCount,
+          );
+          withTimeout(
+            this.clock,
+            DEPARTURE_REPORT_TIMEOUT_US,
+            steps,
+            () => noAnswerError(self),
+            done,
+          );
+        },
         reconcileDomain: (vm, done) => this.run(new ReconcileDomain(vm, knowledge), done),
       }),
     );

@@ -33,7 +33,8 @@ process.exitCode = isAllowed ? 0 : 1;
 async function removalFactsFromAgent(client: AdminClient): Promise<PackageRemovalFacts> {
   if ((await client.status()).group.leader !== null) await awaitHookUpdate(client);
   const { node: self, guests, owners } = await client.status();
-  const vms = new Set([...owners, ...(await client.definedVms())].map(({ vm }) => vm));
+  const defined = (await client.definedVms()).filter((each) => !('isDeleted' in each));
+  const vms = new Set([...owners, ...defined].map(({ vm }) => vm));
   return {
     localVms: [...guests.map(({ name }) => name), ...guardedDomains()],
     cluster: { self, members: await client.groupMembers(), vms: [...vms] },

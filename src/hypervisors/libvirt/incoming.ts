@@ -34,6 +34,7 @@ import { baseMemoryBytes, cookieText, filterCookie } from '../../protocols/libvi
 import { formatXml } from '../../protocols/libvirt/xml.ts';
 import { ReturnPathFilter } from '../../protocols/vmm/return-path.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { shell } from '../../util/shell.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
 import { DeviceStatePipe } from '../vmm/direct/device-pipe.ts';
@@ -46,6 +47,7 @@ import { buildDomainReference, Domain } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endAllJobs, endJob, MigrationJob } from './job.ts';
 import { applyReceivedMetadata } from './metadata.ts';
+import { dropOldSnapshots } from './mirrored-snapshots.ts';
 import { jobLostError } from './run-state.ts';
 
 const QEMU_EXIT_POLL_INTERVAL_US = 200_000;
@@ -88,7 +90,7 @@ export function* prepareDomain(
   let memory: ArrivingMemory | null = null;
   let stopProgressWatch: (() => void) | undefined;
   try {
-    yield* removeLeftoverDomain(job.connection, id);
+    yield* removeLeftoverDomain(host, job.connection, id, snapshots);
     // libvirt deletes the TPM state of a transient domain that fails to arrive, even a shared one.
     if (emulatedTpms(liveDomain).length > 0)
       yield* call<DomainId>((done) => job.connection.define(incoming.definition, done));
@@ -134,18 +136,24 @@ export function* prepareDomain(
 }
 
 /** An earlier stay may have left saved memory, which the next start would restore over newer disks. */
-function* removeLeftoverDomain(libvirt: LibvirtConnection, id: DomainId): Steps<void> {
+function* removeLeftoverDomain(
+  host: LibvirtDriverHost,
+  libvirt: LibvirtConnection,
+  id: DomainId,
+  arriving: readonly Snapshot[],
+): Steps<void> {
   const isDefined = function* (): Steps<boolean> {
     const existingDomain = yield* call<DomainId | null>((done) => libvirt.lookup(id.name, done));
     return existingDomain?.uuid === id.uuid;
   };
   if (!(yield* isDefined())) return;
   if ((yield* call<DomainState>((done) => libvirt.state(id, done))).state !== 'off') return;
+  yield* dropOldSnapshots(host, libvirt, id, arriving);
   const undefineOutcome = yield* tryCall<void>((done) => libvirt.undefine(id, done));
   if (undefineOutcome.ok || !(yield* isDefined())) return;
   const what = `the destination cannot drop its old definition of "${id.name}": ${undefineOutcome.error.message}`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Remove it there with: virsh undefine --keep-nvram --keep-tpm --managed-save --snapshots-metadata --checkpoints-metadata',
+    hint: `Remove it there with: ${shell`virsh undefine ${id.name} --keep-nvram --keep-tpm --managed-save`}`,
   });
 }
 

@@ -7,6 +7,8 @@ import type {
   DomainOverlay,
   DomainSpec,
   DomainStartOptions,
+  DroppedSpec,
+  InstallOptions,
   ListedDomain,
   LocalDomain,
   LocalLibvirt,
@@ -18,6 +20,7 @@ import type {
   LIST_FILTERS,
   LibvirtConnection,
   LibvirtDaemon,
+  Snapshot,
 } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
@@ -30,7 +33,9 @@ import { attempt, call, runSteps, type Steps, sleep, tryCall, trySteps } from '.
 import { checkHostNeedsAtStart } from './admission.ts';
 import { DEFINITION_XML_FLAGS, keepDefinitionIfChanged } from './changed-definition.ts';
 import { copyLocalNvram } from './disks/nvram.ts';
+import { dropOldSnapshots, MirroredSnapshots, type SnapshotHost } from './mirrored-snapshots.ts';
 import { restoreMemory } from './restore.ts';
+import { unpackSnapshots } from './snapshots.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -41,16 +46,16 @@ export interface OverlaySearch {
 }
 
 export interface LocalLibvirtDependencies
-  extends Pick<
-    LocalLibvirt,
-    'declareSharedDisks' | 'activeDomains' | 'retryOrphanCleanup' | 'savedMemories'
-  > {
+  extends SnapshotHost,
+    Pick<
+      LocalLibvirt,
+      'declareSharedDisks' | 'activeDomains' | 'retryOrphanCleanup' | 'savedMemories'
+    > {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
   readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: LibvirtDriverHost['findQemu'];
-  readonly keepDefinition: LibvirtDriverHost['keepDefinition'];
   readonly memoryFiles: LibvirtDriverHost['memoryFiles'];
   readonly records: Pick<LibvirtDriverHost['records'], 'read'>;
   readonly watchQemuStartProgress?: LibvirtDriverHost['watchQemuStartProgress'];
@@ -67,7 +72,6 @@ export interface LocalLibvirtDependencies
   readonly overlays?: OverlaySearch;
   readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
   readonly checkXml: LibvirtDriverHost['checkXml'];
-  readonly checkXmlAndFiles: LibvirtDriverHost['checkXmlAndFiles'];
   /** Fails if the domain must not use the files that a definition from another host names. */
   readonly checkFilesAllowed: (name: string, spec: DomainSpec, done: Completion<void>) => void;
 }
@@ -82,10 +86,14 @@ export class HostLibvirt implements LocalLibvirt {
   readonly isPresent: () => boolean;
   readonly declareSharedDisks: LocalLibvirt['declareSharedDisks'];
   readonly retryOrphanCleanup: () => void;
+  readonly keepDefinition: LocalLibvirt['keepDefinition'];
   readonly #dependencies: LocalLibvirtDependencies;
+  readonly #snapshots: MirroredSnapshots;
 
   constructor(dependencies: LocalLibvirtDependencies) {
     this.#dependencies = dependencies;
+    this.#snapshots = new MirroredSnapshots(dependencies);
+    this.keepDefinition = dependencies.keepDefinition;
     this.hook = dependencies.hook;
     this.savedMemories = dependencies.savedMemories;
     this.declareSharedDisks = dependencies.declareSharedDisks;
@@ -148,6 +156,7 @@ export class HostLibvirt implements LocalLibvirt {
 
   #readFromDaemon(name: string, done: Completion<LocalDomain | null>): void {
     const { isSaved, overlays, records } = this.#dependencies;
+    const mirrored = this.#snapshots;
     const found = overlays?.lastFoundOverlays(name);
     const read: typeof done = (outcome) => {
       const domain = outcome.ok ? outcome.value : null;
@@ -164,7 +173,8 @@ export class HostLibvirt implements LocalLibvirt {
       const autostart = yield* call<boolean>((next) => libvirt.autostart(domain, next));
       const isActive = (yield* stateOf(libvirt, name)).state !== 'off';
       const hasSavedMemory = yield* call<boolean>((next) => isSaved(name, next));
-      return { uuid: domain.uuid, xml, autostart, isActive, isSaved: hasSavedMemory };
+      const snapshots = yield* trySteps(mirrored.read(libvirt, domain));
+      return { uuid: domain.uuid, xml, autostart, snapshots, isActive, isSaved: hasSavedMemory };
     });
   }
 
@@ -174,7 +184,11 @@ export class HostLibvirt implements LocalLibvirt {
     });
   }
 
-  undefine(name: string, spec: Pick<DomainSpec, 'xml'>, done: Completion<void>): void {
+  install(name: string, spec: DomainSpec, options: InstallOptions, done: Completion<void>): void {
+    this.#run(done, (libvirt) => this.#install(libvirt, name, spec, options));
+  }
+
+  undefine(name: string, spec: DroppedSpec, done: Completion<void>): void {
     const dependencies = this.#dependencies;
     this.#run(done, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
@@ -256,26 +270,11 @@ export class HostLibvirt implements LocalLibvirt {
     libvirt: LibvirtConnection,
     name: string,
     spec: DomainSpec,
-    { isHome, nvramNeighbor, restoresMemory, onMemoryLost }: DomainStartOptions,
+    options: DomainStartOptions,
   ): Steps<DwcpError | null> {
+    const { nvramNeighbor, restoresMemory, onMemoryLost } = options;
     const domain = { name, uuid: spec.uuid };
-    const localDomain = yield* lookup(libvirt, name);
-    if (localDomain !== null && localDomain.uuid !== spec.uuid) throw domainNameConflictError(name);
-    if (localDomain === null || !isHome) {
-      if ((yield* stateOf(libvirt, name)).state !== 'off') throw unmanagedCopyError(name);
-      const refusal = this.check(name, spec);
-      if (refusal !== null) throw refusal;
-      yield* call<void>((next) => this.#dependencies.checkXmlAndFiles(parseXml(spec.xml), next));
-      yield* call<void>((next) => this.#dependencies.checkFilesAllowed(name, spec, next));
-      if (localDomain !== null) {
-        const wasSaved = yield* call<boolean>((next) => this.#dependencies.isSaved(name, next));
-        yield* keepWhatOnlyThisHostHas(this.#dependencies, libvirt, localDomain, spec);
-        // libvirt would go on listing it as saved. Any other definition is only replaced, because
-        // libvirt does not undefine a domain with snapshots.
-        if (wasSaved) yield* call<void>((next) => libvirt.undefine(localDomain, next));
-      }
-      yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
-    }
+    yield* this.#install(libvirt, name, spec, options);
     if (restoresMemory) {
       const restored = yield* trySteps(restoreMemory(this.#dependencies, libvirt, domain));
       // After a lost connection, libvirt may still be restoring it.
@@ -287,6 +286,63 @@ export class HostLibvirt implements LocalLibvirt {
     if (nvramNeighbor !== undefined) yield* this.#moveNvram(libvirt, domain, nvramNeighbor);
     const started = yield* tryCall<void>((next) => libvirt.start(domain, next));
     return started.ok ? null : started.error;
+  }
+
+  *#install(
+    libvirt: LibvirtConnection,
+    name: string,
+    spec: DomainSpec,
+    { isHome, isInstalled, autostart }: InstallOptions,
+  ): Steps<void> {
+    const domain = { name, uuid: spec.uuid };
+    const localDomain = yield* lookup(libvirt, name);
+    if (localDomain !== null && localDomain.uuid !== spec.uuid) throw domainNameConflictError(name);
+    const isOwn = localDomain !== null && isHome;
+    if (!isOwn) yield* this.#defineFromLog(libvirt, domain, spec, localDomain !== null);
+    if (!isOwn || (autostart && !isInstalled))
+      yield* call<void>((next) => libvirt.setAutostart(domain, autostart, next));
+    // The driver of a running domain gives libvirt the snapshots that came with its migration.
+    if ((yield* stateOf(libvirt, name)).state !== 'off') return;
+    const mayHaveLostSnapshots = isOwn && !isInstalled && spec.snapshots !== undefined;
+    if (mayHaveLostSnapshots && (yield* this.#snapshots.read(libvirt, domain)) === undefined)
+      yield* this.#snapshots.stash(domain, spec);
+    yield* this.#snapshots.install(libvirt, domain);
+  }
+
+  *#defineFromLog(
+    libvirt: LibvirtConnection,
+    domain: DomainId,
+    spec: DomainSpec,
+    hasOldDefinition: boolean,
+  ): Steps<void> {
+    const { name } = domain;
+    if ((yield* stateOf(libvirt, name)).state !== 'off') throw unmanagedCopyError(name);
+    const refusal = this.check(name, spec);
+    if (refusal !== null) throw refusal;
+    yield* call<void>((next) => this.#dependencies.checkXmlAndFiles(parseXml(spec.xml), next));
+    yield* call<void>((next) => this.#dependencies.checkFilesAllowed(name, spec, next));
+    if (hasOldDefinition) {
+      const wasSaved = yield* call<boolean>((next) => this.#dependencies.isSaved(name, next));
+      yield* keepWhatOnlyThisHostHas(this.#dependencies, libvirt, domain, spec);
+      // libvirt would go on listing it as saved.
+      if (wasSaved) yield* call<void>((next) => libvirt.undefine(domain, next));
+    }
+    yield* this.#snapshots.stash(domain, spec);
+    yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
+  }
+
+  /** In the background, because libvirt asks QEMU about each checkpoint. */
+  #dropBrokenCheckpoints(name: string): void {
+    const { warn } = this.#dependencies;
+    const snapshots = this.#snapshots;
+    const done: Completion<void> = (checked) => {
+      if (!checked.ok && this.mayBeRunning(name))
+        warn(name, `cannot check its checkpoints: ${checked.error.message}`);
+    };
+    this.#run(done, function* (libvirt) {
+      const domain = yield* lookup(libvirt, name);
+      if (domain !== null) yield* snapshots.dropBrokenCheckpoints(libvirt, domain);
+    });
   }
 
   *#moveNvram(libvirt: LibvirtConnection, domain: DomainId, neighbor: string): Steps<void> {
@@ -314,6 +370,7 @@ export class HostLibvirt implements LocalLibvirt {
       else if (stateOutcome.value.state === 'off') throw errorIfShutOff;
       else if (stateOutcome.value.pausedBy !== 'migration' || (yield* this.#isRestored(name))) {
         const guest = yield* tryCall<Guest>((done) => attach(name, sharedDisks, done));
+        if (guest.ok && stateOutcome.value.state === 'running') this.#dropBrokenCheckpoints(name);
         if (guest.ok) return guest.value;
         // The next poll tells whether it has just exited. Without a QEMU, libvirt may need longer.
         if (problem === guest.error.message && this.mayBeRunning(name)) break;
@@ -358,9 +415,10 @@ function* keepWhatOnlyThisHostHas(
   host: LocalLibvirtDependencies,
   libvirt: LibvirtConnection,
   domain: DomainId,
-  { xml }: Pick<DomainSpec, 'xml'>,
+  spec: DroppedSpec,
 ): Steps<void> {
-  yield* keepDefinitionIfChanged(host, libvirt, domain, definitionChecksum(xml));
+  yield* keepDefinitionIfChanged(host, libvirt, domain, definitionChecksum(spec.xml));
+  yield* dropOldSnapshots(host, libvirt, domain, unpackSnapshots(spec) as readonly Snapshot[]);
   if (yield* call<boolean>((done) => host.isSaved(domain.name, done)))
     yield* call<void>((done) => host.moveSavedMemoryAside(domain.name, done));
 }

@@ -46,7 +46,7 @@ export function* stashSnapshotMetadata(
 }
 
 export function* deleteSnapshotMetadata(
-  domain: SnapshotOwner,
+  domain: Omit<SnapshotOwner, 'host'>,
   snapshots: readonly Snapshot[],
 ): Steps<void> {
   const { id } = domain;

@@ -139,6 +139,8 @@ export interface LibvirtConnection {
   snapshots(domain: DomainId, done: Completion<readonly Snapshot[]>): void;
   /** Adds only the metadata. Waits for a job of the domain. */
   defineSnapshot(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
+  /** Whether each disk of the running domain has the checkpoint's bitmap, and that missed no write. */
+  isCheckpointIntact(domain: DomainId, checkpoint: Snapshot, done: Completion<boolean>): void;
   /** Deletes only the metadata. Waits for a job of the domain. */
   deleteSnapshotMetadata(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
 

@@ -118,6 +118,10 @@ export function withPersistentTpmXml(xml: string): string {
   return emulatedTpms(root).some(lacksPersistentState) ? formatXml(withPersistentTpm(root)) : xml;
 }
 
+export function withDomainName(xml: string, name: string): string {
+  return formatXml(updateElements(parseXml(xml), 'name', (each) => ({ ...each, text: name })));
+}
+
 /** Differs for two definitions, unless only their layout or dwcp's own change does. */
 export function definitionChecksum(xml: string): number {
   return nameHash(formatXml(withPersistentTpm(parseXml(xml))), 0);

@@ -4,6 +4,7 @@ import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { DwcpError, outcomeOf } from '../../util/errors.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
+import { disksOf } from './disks/domain-disks.ts';
 import {
   element,
   find,
@@ -50,6 +51,26 @@ export function checkSnapshotSurvivesCopy(
       },
     );
   }
+}
+
+/** A child of `dropped` gets its grandparent as its parent, as after `virsh snapshot-delete`. */
+export function withoutParent(snapshot: Snapshot, dropped: Snapshot): Snapshot {
+  const root = parseXml(snapshot.xml);
+  if (snapshot.kind !== dropped.kind || textAt(root, 'parent/name') !== dropped.name)
+    return snapshot;
+  const grandparent = find(parseXml(dropped.xml), 'parent') ?? null;
+  return { ...snapshot, xml: formatXml(updateElements(root, 'parent', () => grandparent)) };
+}
+
+/** The images that hold the snapshot themselves, and not in an overlay. */
+export function imagesWithInternalSnapshot({ xml }: Snapshot): readonly string[] {
+  const root = parseXml(xml);
+  const names = findAll(root, 'disks/disk')
+    .filter(({ attributes }) => attributes['snapshot'] === 'internal')
+    .map(({ attributes }) => attributes['name']);
+  return findAll(root, 'domain')
+    .flatMap(disksOf)
+    .flatMap(({ name, file }) => (names.includes(name) ? (file ?? []) : []));
 }
 
 /**

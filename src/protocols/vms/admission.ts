@@ -59,7 +59,8 @@ export class HostSearch {
   onAdmitAnswer(host: string, answer: VmInput): Outcome<CandidateHost> {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
     if (answer.type === 'admitted') {
-      if (answer.hasNoWarnings) return succeeded({ host, wasAskedToAdmit: true });
+      if (answer.hasNoWarnings || host === this.#preference.firstChoice)
+        return succeeded({ host, wasAskedToAdmit: true });
       this.#hostsUnsureOfAdmission.add(host);
     } else {
       this.#hostsUnsureOfAdmission.delete(host);

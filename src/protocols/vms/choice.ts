@@ -19,6 +19,8 @@ const RULES_OF_A_VM: readonly PlacementRule[] = ['label', 'near', 'apart', 'toge
 export interface HostPreference {
   readonly requestedHost?: string | undefined;
   readonly avoidedHosts?: readonly string[];
+  /** Chosen if it can run the VM. */
+  readonly firstChoice?: string | undefined;
   /** Chosen only if no other host can run the VM. */
   readonly lastResort?: string | undefined;
 }
@@ -71,7 +73,7 @@ export function isStartingOn({ vms }: HostFacts, vm: string): boolean {
 export function chooseHost(
   vm: VmFacts,
   cluster: Cluster,
-  { requestedHost, avoidedHosts, lastResort }: HostPreference,
+  { requestedHost, avoidedHosts, firstChoice, lastResort }: HostPreference,
   { bootSpec, log }: Pick<HostKnowledge, 'bootSpec' | 'log'>,
 ): Outcome<string> {
   const hosts = rankHostsForStart(vm, cluster).filter(
@@ -84,7 +86,9 @@ export function chooseHost(
   if (requestedHost && cluster.shuttingDown?.includes(requestedHost))
     return failed(hostShuttingDownError(requestedHost));
   const allowed = hosts.filter(({ refusals }) => refusals.every(({ rule }) => rule === 'reserve'));
-  allowed.sort((a, b) => Number(a.host === lastResort) - Number(b.host === lastResort));
+  const rankOf = ({ host }: HostVerdict): number =>
+    Number(host === lastResort) - Number(host === firstChoice);
+  allowed.sort((a, b) => rankOf(a) - rankOf(b));
   let firstBootError: DwcpError | null = null;
   for (const { host } of allowed) {
     const spec = bootSpec(vm.name, host);

@@ -2,6 +2,7 @@
 
 import type { DefineOptions, VmSpec } from '../../ports/vms.ts';
 import { formatPendingError } from '../ownership/upgrade.ts';
+import { isDeletedDomain } from './domains/mirror.ts';
 import { managedByLibvirtError, undefinedVmError } from './errors.ts';
 import {
   type HostKnowledge,
@@ -11,11 +12,12 @@ import {
   type VmEffects,
 } from './procedure.ts';
 
-type Phase = 'catchingUp' | 'exempting' | 'writing';
+type Phase = 'catchingUp' | 'keeping' | 'exempting' | 'writing';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
-  catchingUp: ['exempting', 'writing', 'ended'],
+  keeping: ['exempting', 'writing', 'ended'],
+  catchingUp: ['keeping', 'writing', 'ended'],
   exempting: ['writing', 'ended'],
   writing: ['ended'],
   ended: [],
@@ -45,13 +47,17 @@ export class Define extends Procedure<Phase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
+      case 'keeping':
       case 'exempting': {
         if (this.#spec === null && !knowledge.isDefined(vm)) return this.fail(undefinedVmError(vm));
         const uuid = knowledge.domains.get(vm)?.spec.uuid;
-        if (uuid !== undefined && (this.#spec !== null || knowledge.log().get(vm)))
+        const isInUse = this.#spec !== null || knowledge.log().get(vm) !== null;
+        if (uuid !== undefined && isInUse && !isDeletedDomain(vm, knowledge))
           return this.fail(managedByLibvirtError(vm));
+        if (uuid !== undefined && phase === 'catchingUp')
+          return this.enter('keeping', { type: 'keepDomainDefinition' });
         // libvirt may still have the domain, also on a host that is down.
-        if (uuid !== undefined && phase === 'catchingUp' && trustsPeers(knowledge))
+        if (uuid !== undefined && phase === 'keeping' && trustsPeers(knowledge))
           return this.enter('exempting', { type: 'exemptDomain', uuid, name: vm, ...guard });
         const put = { type: 'putDefinition', spec: this.#spec, ...guard } as const;
         if (!autostart) return this.enter('writing', put);

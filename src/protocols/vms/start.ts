@@ -71,6 +71,8 @@ export class Start extends Procedure<Phase, VmPlace> {
   /** The host that is being asked, and then boots the VM. */
   #candidateHost = '';
   #hasSyncedDefinition = false;
+  /** A domain stays where it last ran, if it can. */
+  #home: string | undefined;
   #backoffs = 0;
   /** Neither the operator nor a disk has named the host. */
   #isChoiceFree = false;
@@ -163,7 +165,9 @@ export class Start extends Procedure<Phase, VmPlace> {
       return this.fail(diskHostUnreachableError(vm, diskHost, knowledge));
     this.#ownerWithoutProcess = owner;
     this.#isChoiceFree = wanted === undefined;
-    const preference = { requestedHost: wanted, avoidedHosts: this.#failedHosts ?? [] };
+    this.#home = home ?? undefined;
+    const avoidedHosts = this.#failedHosts ?? [];
+    const preference = { requestedHost: wanted, avoidedHosts, firstChoice: this.#home };
     this.#search = new HostSearch(facts, cluster, preference, knowledge);
     const candidate = this.#search.next();
     const mayFindHostLater =
@@ -203,6 +207,7 @@ export class Start extends Procedure<Phase, VmPlace> {
   }
 
   #vmCountLimit(): Pick<BootRequest, 'vmCountMax'> {
+    if (this.#candidateHost === this.#home) return {};
     if (!this.#isChoiceFree || this.#backoffs >= BACKOFFS_FOR_BEST_HOST_MAX) return {};
     assert(this.#search !== null, 'the search has begun');
     return { vmCountMax: findHostFacts(this.#search.cluster, this.#candidateHost)?.vms.length };

@@ -61,14 +61,14 @@ test("an installer's boot is adopted with its console, and so is a clone", async
   assert.equal((await untilAdopted('clone')).lastHost, 'a');
 });
 
-test('a definition with a snapshot stays behind, and is reported until it is removed', async () => {
+test('a snapshot follows its domain to a start on another host, and the old definition goes', async () => {
   await lab.host('a').virsh('snapshot-create-as', 'clone', 'first');
   await lab.client('c').startVm('clone', 'b');
-  const { reason } = await untilListed('clone', /with 1 snapshots/);
-  assert.match(await lab.dwcp('c', 'status'), /libvirt on a still has an old copy of "clone"/);
-  assert.match(await lab.dwcp('c', 'vm', 'list'), /clone +off, left behind +a /);
-  await lab.host('a').sh(reason.slice(reason.indexOf('virsh undefine')));
-  await until(async () => !(await lab.dwcp('c', 'vm', 'list')).includes('clone'), 'it is gone');
+  assert.equal(await lab.host('b').virsh('snapshot-list', 'clone', '--name'), 'first');
+  await until(
+    async () => !(await lab.host('a').virsh('list', '--all')).includes('clone'),
+    'it is gone',
+  );
 });
 
 test('a directory that is falsely declared shared lets no other host use its own file', async () => {

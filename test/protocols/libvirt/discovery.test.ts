@@ -73,7 +73,13 @@ test('a running domain is tried although another host still defines it', () => {
 test('an automatic adoption gives way to a release that came first', () => {
   const { scene, known } = new Discovery();
   scene.exemptions.set(uuid, { name: null });
-  const domain = { uuid, xml: '<domain/>', isActive: true, autostart: false, isSaved: false };
+  const flags = { isActive: true, autostart: false, isSaved: false };
+  const domain = {
+    uuid,
+    xml: '<domain/>',
+    ...flags,
+    snapshots: { ok: true, value: undefined },
+  } as const;
   const adopt = new AdoptDomain({ name: 'd', isAutomatic: true }, known);
   assert.deepEqual(steps(adopt, BEGIN, DONE, DONE, { type: 'domainRead', domain }), [
     'catchUp',

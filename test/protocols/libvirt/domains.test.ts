@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { knownStateOf, requiredStateOf } from '../../../src/actors/definitions/domain-contents.ts';
-import type { DomainOptions, DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
+import type {
+  DepartedDomain,
+  DomainOptions,
+  DomainSpec,
+  LocalDomain,
+} from '../../../src/ports/domains.ts';
 import type { VmHistory } from '../../../src/ports/ownership/history.ts';
 import {
   unsharedWritableFiles,
@@ -9,15 +14,16 @@ import {
 } from '../../../src/protocols/libvirt/definition.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { AdmitDomainStart } from '../../../src/protocols/vms/domains/admit.ts';
-import { AdoptDomain, ReleaseDomain } from '../../../src/protocols/vms/domains/adopt.ts';
+import { AdoptDomain } from '../../../src/protocols/vms/domains/adopt.ts';
 import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
 import { GuardDomain } from '../../../src/protocols/vms/domains/guard.ts';
 import type { DomainKnowledge } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { homeHostOf } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { ReconcileDomain } from '../../../src/protocols/vms/domains/reconcile.ts';
+import { ReleaseDomain } from '../../../src/protocols/vms/domains/release.ts';
 import { RefuseSavedMemory } from '../../../src/protocols/vms/domains/saved-memory.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
-import { DwcpError } from '../../../src/util/errors.ts';
+import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps, surveyed } from '../vms/scene.ts';
 
 const uuid = '11111111-2222-4333-8444-555555555555';
@@ -33,6 +39,7 @@ const SPEC: DomainSpec = {
   host: 'a',
   epoch: 0,
   isSaved: false,
+  isInstalled: true,
 };
 const HISTORY: VmHistory = {
   lastEpoch: 2,
@@ -48,7 +55,14 @@ const HISTORY: VmHistory = {
 };
 
 function read(domain: Partial<LocalDomain> = {}): VmInput {
-  const plain = { uuid, xml, isActive: false, autostart: false, isSaved: false };
+  const plain = {
+    uuid,
+    xml,
+    isActive: false,
+    autostart: false,
+    isSaved: false,
+    snapshots: succeeded(undefined),
+  };
   return { type: 'domainRead', domain: { ...plain, ...domain } };
 }
 
@@ -64,12 +78,13 @@ function asked(scene: Scene, migrationId: string | null = null, name = 'd'): Adm
   return new AdmitDomainStart({ name, uuid, migrationId }, scene.known);
 }
 
-test('the libvirt hook refuses a start on a non-owner host, with a stale definition or of a renamed domain', () => {
+test('the libvirt hook refuses a start on a non-owner host, or with a stale definition, and follows a rename on the home', () => {
   const refused = ['catchUp', 'ERR_DWCP_NOT_OWNER'];
   assert.deepEqual(steps(asked(sceneOf('a', 'b')), BEGIN, DONE), refused);
   assert.deepEqual(steps(asked(sceneOf('b')), BEGIN, DONE), refused);
   assert.deepEqual(steps(asked(sceneOf('b', 'a')), BEGIN, DONE), refused);
-  assert.deepEqual(steps(asked(sceneOf('a'), null, 'renamed'), BEGIN, DONE), refused);
+  assert.deepEqual(steps(asked(sceneOf('b'), null, 'renamed'), BEGIN, DONE), refused);
+  assert.equal(steps(asked(sceneOf('a'), null, 'renamed'), BEGIN, DONE)[1], 'renameDomain');
 });
 
 test('a prepared destination allows the expected incoming migration, but no other start of the domain', () => {
@@ -159,8 +174,8 @@ test("a leftover local definition replaces the cluster's only if the operator as
 test('releasing a running domain removes its definition before its ownership record', () => {
   const scene = sceneOf('a', 'a');
   scene.processes = ['d'];
-  const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE, DONE);
-  assert.deepEqual(release, ['catchUp', 'exemptDomain', 'putDefinition', 'releaseGuest', 'ok']);
+  const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE, DONE, DONE);
+  assert.equal(release.join(), 'catchUp,installDomain,exemptDomain,putDefinition,releaseGuest,ok');
   assert.equal(steps(new Define('d', null, scene.known), BEGIN, DONE)[1], 'ERR_DWCP_GUEST_STATE');
 });
 
@@ -171,20 +186,24 @@ test('releasing a domain is retried once if a concurrent update changes its defi
     BEGIN,
     DONE,
     DONE,
+    DONE,
     lost,
     DONE,
     lost,
   );
-  assert.deepEqual(release.slice(3), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
+  assert.deepEqual(release.slice(4), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
-test("releasing a domain restores libvirt's autostart setting, unless its restored definition still awaits confirmation", () => {
+test('releasing a claimed domain defines it in libvirt first, and leaves no owner', () => {
+  const release = new ReleaseDomain('d', sceneOf('b', 'a').known);
+  const all = steps(release, BEGIN, DONE, DONE, DONE, DONE, DONE);
+  assert.equal(all.join(), 'catchUp,installDomain,exemptDomain,putDefinition,unregister,ok');
+});
+
+test('releasing a domain that awaits confirmation turns its autostart off', () => {
   const scene = sceneOf('a');
-  scene.domains.set('d', { spec: SPEC, autostart: true });
-  const last = () => steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE)[3];
-  assert.equal(last(), 'setAutostart');
   scene.log.documents.overwrite('vm/d', JSON.stringify({ unconfirmed: 'restored' }));
-  assert.equal(last(), 'ok');
+  assert.equal(steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE)[2], 'setAutostart');
 });
 
 test("a running domain's local list of shared disks is corrected from the log, except after an unconfirmed restore", () => {
@@ -318,18 +337,53 @@ test('only files below a shared directory count as shared, and TPM state is made
   assert.equal(withPersistentTpmXml(xml), xml);
 });
 
-test('a domain recreated with another UUID blocks booting the old definition until it is removed', () => {
-  const scene = sceneOf('a');
-  const follow = (local: VmInput): string | undefined => {
-    const core = new ReconcileDomain('d', scene.known);
-    steps(core, BEGIN, local, DONE);
-    const [put] = core.step(local);
-    assert.ok(put?.type === 'putDomain');
-    scene.domains.set('d', put.domain);
-    return refusalToBoot('d', put.domain.spec, 'b', null)?.message;
+test('a missing domain counts as deleted or renamed only on a home that has had it', () => {
+  const missing: VmInput = { type: 'domainRead', domain: null };
+  const fix = (
+    { known }: Scene,
+    name: string | null,
+    local: VmInput = missing,
+    hasLibvirt = true,
+  ) => {
+    const domains = { ...known.domains, hasLibvirt: () => hasLibvirt };
+    const core = new ReconcileDomain('d', { ...known, domains });
+    if (steps(core, BEGIN, local)[1] === 'ok') return 'nothing';
+    return steps(core, DONE, local, { type: 'domainFound', name })[2];
   };
-  assert.match(follow(read({ uuid: 'another' })) ?? '', /was replaced on "a"/);
-  assert.equal(follow({ type: 'domainRead', domain: null }), undefined);
+  assert.equal(fix(sceneOf('a'), null), 'markDomainDeleted');
+  assert.equal(fix(sceneOf('a'), null, read({ uuid: 'another' })), 'markDomainDeleted');
+  assert.equal(fix(sceneOf('a'), 'e'), 'renameDomain');
+  assert.equal(fix(sceneOf('a'), null, missing, false), 'nothing');
+  assert.equal(fix(sceneOf('b'), null), 'nothing');
+  assert.equal(fix(sceneOf('b', 'a'), null), 'nothing');
+  assert.equal(fix(sceneOf('a', 'b'), null), 'nothing');
+  const restored = sceneOf('a');
+  restored.domains.set('d', { spec: { ...SPEC, isInstalled: undefined }, autostart: false });
+  assert.equal(fix(restored, null), 'nothing');
+});
+
+test("libvirt's autostart counts only once libvirt has got the log's", () => {
+  const scene = sceneOf('a');
+  const fix = (isInstalled: true | undefined) => {
+    scene.domains.set('d', { spec: { ...SPEC, isInstalled }, autostart: true });
+    return steps(new ReconcileDomain('d', scene.known), BEGIN, read(), DONE, read())[3];
+  };
+  assert.deepEqual([fix(undefined), fix(true)], ['installDomain', 'putDomain']);
+});
+
+test('an adoption goes by the list that a host made at its shutdown', () => {
+  const scene = new Scene();
+  for (const host of ['a', 'b']) scene.log.apply({ type: 'join', host });
+  const known = { ...scene.known, isDefined: () => false };
+  const adopt = (other: Partial<DepartedDomain>, sharedDisks = ['/nfs']) => {
+    scene.departures.set('b', [{ name: 'e', uuid: 'another', disks: [], ...other }]);
+    const core = new AdoptDomain({ name: 'd', sharedDisks }, known);
+    return steps(core, BEGIN, DONE, read(), surveyed({ a: [] }))[3];
+  };
+  assert.equal(adopt({}), 'guard a');
+  assert.equal(adopt({ disks: ['/nfs/d.img'] }, []), 'guard a');
+  for (const other of [{ name: 'd' }, { uuid }, { disks: ['/nfs/d.img'] }])
+    assert.equal(adopt(other), 'ERR_DWCP_PEER_UNREACHABLE');
 });
 
 test("recording a domain's saved memory in the log is retried after a write conflict", () => {

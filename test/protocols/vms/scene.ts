@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { writableDisksOfSpec } from '../../../src/actors/definitions/defined-disks.ts';
 import type { EndReport } from '../../../src/actors/node/custody/end-reports.ts';
-import type { ReportedDomain } from '../../../src/ports/domains.ts';
+import type { DepartedDomain, ReportedDomain } from '../../../src/ports/domains.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import { NO_RULES, type VmRules } from '../../../src/ports/placement.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
@@ -51,6 +51,7 @@ export class Scene {
   processes: string[] = [];
   readonly domains: Map<string, LoggedDomain> = new Map();
   readonly reports: Map<string, readonly ReportedDomain[]> = new Map();
+  readonly departures: Map<string, readonly DepartedDomain[]> = new Map();
   readonly exemptions: Map<string, DomainExemption> = new Map();
   adopter: string | null = null;
   starting: string[] = [];
@@ -68,6 +69,7 @@ export class Scene {
       mayHaveQemu: () => true,
       isOtherKindRunning: () => false,
       reportOf: (host) => this.reports.get(host) ?? [],
+      departureReportOf: (host) => this.departures.get(host) ?? null,
       exemptionOf: (uuid) => this.exemptions.get(uuid) ?? null,
     },
     log: () => this.log,

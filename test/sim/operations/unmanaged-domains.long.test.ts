@@ -98,18 +98,15 @@ it('a released domain stays unmanaged, also after a restart of its agent', () =>
   });
 });
 
-it('after a rename the new name is adopted, and a definition with the old one is removed', () => {
+it('after a rename the VM has the new name, and a definition with the old one is removed', () => {
   play(function* (scene) {
     const { op } = scene;
     const [home, other] = [scene.libvirt(scene.host(0)), scene.libvirt(scene.host(1))];
     home.define(xmlOf('late', 1));
     yield* op.sleep(6);
-    (home.domain('late') ?? assert.fail()).definition = null;
-    home.define(xmlOf('wiki', 1));
+    home.rename(home.domain('late') ?? assert.fail(), 'wiki');
     yield* op.sleep(6);
-    assert.match(scene.unmanaged, /^wiki on .*dwcp vm undefine late$/);
-    assert.ok((yield* op.run(scene.host(0), { type: 'define', vm: 'late', spec: null })).ok);
-    yield* op.sleep(6);
+    assert.equal(scene.unmanaged, '');
     assert.equal(scene.vms.knowledge.domains.vmOfUuid(uuidOf(1)), 'wiki');
     other.define(xmlOf('late', 1));
     yield* op.sleep(4);
@@ -119,6 +116,20 @@ it('after a rename the new name is adopted, and a definition with the old one is
       [xmlOf('late', 1)],
     );
     assert.notEqual(home.domain('wiki'), null);
+  });
+});
+
+it('a new domain takes the name of a deleted one, whose XML is kept', () => {
+  play(function* (scene) {
+    const { op } = scene;
+    const libvirt = op.site.libvirt?.on(scene.host(1)) ?? assert.fail();
+    libvirt.daemon.define(xmlOf('shop', 1));
+    yield* op.sleep(6);
+    libvirt.daemon.domain('shop')?.undefine();
+    libvirt.daemon.define(xmlOf('shop', 2));
+    yield* op.sleep(8);
+    assert.equal(scene.vms.knowledge.domains.get('shop')?.spec.uuid, uuidOf(2));
+    assert.deepEqual([...libvirt.keptDefinitions], [xmlOf('shop', 1)]);
   });
 });
 

@@ -1,7 +1,7 @@
 /** What the log keeps of unmanaged domains: each host's list of them, and which must stay unmanaged. */
 
 import { z } from 'zod';
-import type { ReportedDomain } from '../../../ports/domains.ts';
+import type { DepartedDomain, ReportedDomain } from '../../../ports/domains.ts';
 import type { Guarded } from '../../../ports/lease.ts';
 import type { DomainExemption } from '../../../protocols/vms/domains/knowledge.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
@@ -33,6 +33,22 @@ const REPORT_KIND: DocumentKind<readonly ReportedDomain[]> = {
   ),
 };
 
+interface DepartureReport {
+  /** The run of the agent that wrote it. */
+  readonly bootCount: number;
+  readonly domains: readonly DepartedDomain[];
+}
+
+/** One for each host that has been shut down. */
+const DEPARTURE_KIND: DocumentKind<DepartureReport> = {
+  prefix: 'departed/',
+  purpose: 'upkeep',
+  schema: z.object({
+    bootCount: amount,
+    domains: z.array(z.object({ name: z.string(), uuid: z.guid(), disks: z.array(z.string()) })),
+  }),
+};
+
 export interface StoredExemption extends DomainExemption {
   /** Tells the oldest. */
   readonly serial: number;
@@ -48,11 +64,13 @@ export const EXEMPTION_KIND: DocumentKind<StoredExemption> = {
 export class UnmanagedDomainDocuments {
   readonly #dependencies: ShelfDependencies;
   readonly #reports: Shelf<readonly ReportedDomain[]>;
+  readonly #departures: Shelf<DepartureReport>;
   readonly #exemptions: Shelf<StoredExemption>;
 
   constructor(dependencies: ShelfDependencies) {
     this.#dependencies = dependencies;
     this.#reports = new Shelf(dependencies, REPORT_KIND);
+    this.#departures = new Shelf(dependencies, DEPARTURE_KIND);
     this.#exemptions = new Shelf(dependencies, EXEMPTION_KIND);
   }
 
@@ -70,9 +88,23 @@ export class UnmanagedDomainDocuments {
     });
     if (JSON.stringify(fitting) !== JSON.stringify(this.reportOf(self)))
       return this.#reports.put(self, fitting.length === 0 ? null : fitting, done);
-    const formerHost = [...this.#reports.names()].find((host) => !applied.machine.hosts.has(host));
-    if (formerHost === undefined) done(succeeded(undefined));
-    else this.#reports.put(formerHost, null, done);
+    for (const shelf of [this.#reports, this.#departures]) {
+      const formerHost = [...shelf.names()].find((host) => !applied.machine.hosts.has(host));
+      if (formerHost !== undefined) return shelf.put(formerHost, null, done);
+    }
+    done(succeeded(undefined));
+  }
+
+  departureReportOf(host: string): readonly DepartedDomain[] | null {
+    const report = this.#departures.get(host);
+    const { bootCount } = this.#dependencies.applied.machine.lastBootOf(host) ?? {};
+    return report !== null && report.bootCount === bootCount ? report.domains : null;
+  }
+
+  /** A part of the list would prove nothing, so one that is too long is not written. */
+  putDepartureReport(report: DepartureReport, done: Completion<void>): void {
+    const fits = JSON.stringify(report).length <= REPORT_CHARS_MAX;
+    this.#departures.put(this.#dependencies.self, fits ? report : null, done);
   }
 
   exemptionOf(uuid: string): DomainExemption | null {

@@ -4,6 +4,7 @@ import type {
   DefinedDomain,
   DomainSpec,
   DomainSummary,
+  InstallOptions,
   LocalDomain,
   LocalLibvirt,
 } from '../../../ports/domains.ts';
@@ -20,6 +21,7 @@ import {
   homeHostOf,
   type LoggedDomain,
 } from '../../../protocols/vms/domains/knowledge.ts';
+import { isDeletedDomain, isInstalledHere } from '../../../protocols/vms/domains/mirror.ts';
 import { missingStateError } from '../../../protocols/vms/lost-state.ts';
 import type { HostKnowledge, VmInput } from '../../../protocols/vms/procedure.ts';
 import { type LoggedWriter, managedVms } from '../../../protocols/vms/writers/logged.ts';
@@ -34,8 +36,14 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { type InterruptibleWork, mapInterruptibly } from '../../../util/slices.ts';
-import { attempt, call, runStepsWithoutClock, type Steps, tryCall } from '../../../util/steps.ts';
-import type { Shelf } from '../../consensus/shelf.ts';
+import {
+  attempt,
+  call,
+  runSteps,
+  runStepsWithoutClock,
+  type Steps,
+  tryCall,
+} from '../../../util/steps.ts';
 import {
   type Definition,
   validateDomainSpec,
@@ -46,14 +54,13 @@ import {
   knownStateOf,
   requiredStateOf,
 } from '../../definitions/domain-contents.ts';
-import type { KnowledgeDependencies } from '../knowledge.ts';
 import { protectionWishOf } from '../put-definition.ts';
 import { UnmanagedDomainDocuments } from './documents.ts';
 import { HookUuidList } from './hook-list.ts';
+import { DomainRemovals, type RemovalDependencies } from './removals.ts';
 import { restoreOptionsOf } from './saved-memory.ts';
 
-export interface DomainDependencies extends KnowledgeDependencies {
-  readonly definitions: Shelf<Definition>;
+export interface DomainDependencies extends RemovalDependencies {
   readonly releaseGuest: (vm: string, done: Completion<void>) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
@@ -75,6 +82,7 @@ export class HostDomains {
   readonly hookUuidList: HookUuidList;
   readonly documents: UnmanagedDomainDocuments;
   readonly #dependencies: DomainDependencies;
+  readonly #removals: DomainRemovals;
   readonly #startingDomains = new Map<string, { readonly wasAllowedByHook: boolean }>();
   readonly #indexCache = new WeakMap<object, DomainIndex>();
 
@@ -85,6 +93,7 @@ export class HostDomains {
       () => absentHosts(dependencies.applied.machine).length > 0,
     );
     this.documents = new UnmanagedDomainDocuments(dependencies);
+    this.#removals = new DomainRemovals(dependencies);
     this.domainKnowledge = {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
       get: (vm) => domainFromDefinition(dependencies.definitions.get(vm)),
@@ -99,6 +108,7 @@ export class HostDomains {
         return guest !== undefined && !guest.isDomain;
       },
       reportOf: (host) => this.documents.reportOf(host),
+      departureReportOf: (host) => this.documents.departureReportOf(host),
       exemptionOf: (uuid) => this.documents.exemptionOf(uuid),
     };
   }
@@ -144,7 +154,10 @@ export class HostDomains {
       const domain = domainFromDefinition(definition);
       if (domain === null) continue;
       all.push([vm, domain]);
-      if (!vmByUuid.has(domain.spec.uuid)) vmByUuid.set(domain.spec.uuid, vm);
+      // During a rename the old name has the UUID too.
+      const { uuid, isDeleted } = domain.spec;
+      const rival = this.domainKnowledge.get(vmByUuid.get(uuid) ?? '')?.spec;
+      if (rival === undefined || (rival.isDeleted && !isDeleted)) vmByUuid.set(uuid, vm);
     }
     const index = { all, vmByUuid, uuids: [...vmByUuid.keys()].sort(), isXmlParsed: false };
     this.#indexCache.set(definitions, index);
@@ -203,6 +216,7 @@ export class HostDomains {
       memoryBytes: facts.value.memoryBytes,
       autostart,
       ...(definitions.get(vm)?.unconfirmed && { isUnconfirmed: true }),
+      ...(isDeletedDomain(vm, this.#dependencies.knowledge()) && { isDeleted: true }),
     };
   }
 
@@ -277,9 +291,12 @@ export class HostDomains {
       knowledge,
     }: { readonly onProgress: OnProgress; readonly knowledge: HostKnowledge },
   ): void {
-    const { self, view, warn } = this.#dependencies;
-    const isHome = this.homeHostOf(vm, spec) === self;
-    const options = { isHome, onProgress, nvramNeighbor: view.nvramNeighborOf(vm) };
+    const { view, warn } = this.#dependencies;
+    const options = {
+      ...this.#installOptionsOf(vm, spec),
+      onProgress,
+      nvramNeighbor: view.nvramNeighborOf(vm),
+    };
     this.#withLibvirt(done, (libvirt) => {
       const restore = restoreOptionsOf(vm, libvirt.savedMemories, { knowledge, warn });
       libvirt.start(
@@ -291,10 +308,39 @@ export class HostDomains {
     });
   }
 
+  #installOptionsOf(vm: string, spec: DomainSpec): InstallOptions {
+    const knowledge = this.#dependencies.knowledge();
+    return {
+      // A start may be reported as a run only later.
+      isHome: this.homeHostOf(vm, spec) === knowledge.self || knowledge.hasProcess(vm),
+      isInstalled: isInstalledHere(vm, knowledge),
+      autostart: knowledge.hasAutostart(vm),
+    };
+  }
+
   perform(vm: string, action: DomainAction, answer: Completion<VmInput>): void {
     const done: Completion<unknown> = (outcome) =>
       answer(outcome.ok ? succeeded(DONE_INPUT) : outcome);
+    const { clock } = this.#dependencies;
     switch (action.type) {
+      case 'findDomain':
+        return this.#withLibvirt(done, (libvirt) =>
+          libvirt.list((listed) => {
+            if (!listed.ok) return answer(listed);
+            const name = listed.value.find(({ uuid }) => uuid === action.uuid)?.name ?? null;
+            answer(succeeded({ type: 'domainFound', name }));
+          }),
+        );
+      case 'installDomain':
+        return this.#install(vm, done);
+      case 'markDomainDeleted':
+        return runSteps(clock, this.#removals.markDeleted(vm), done);
+      case 'renameDomain':
+        return runSteps(clock, this.#removals.rename(action.from, action.to), done);
+      case 'forgetDeletedDomain':
+        return runSteps(clock, this.#removals.forgetDeleted(vm), done);
+      case 'keepDomainDefinition':
+        return runSteps(clock, this.#removals.keepDefinition(vm), done);
       case 'readDomain':
         return this.#read(vm, answer);
       case 'requireSettledDomain':
@@ -331,6 +377,14 @@ export class HostDomains {
       case 'releaseGuest':
         return this.#dependencies.releaseGuest(vm, done);
     }
+  }
+
+  #install(vm: string, done: Completion<void>): void {
+    const spec = this.domainKnowledge.get(vm)?.spec;
+    assert(spec !== undefined, 'only a domain of the log is installed');
+    this.#withLibvirt(done, (libvirt) =>
+      libvirt.install(vm, spec, this.#installOptionsOf(vm, spec), done),
+    );
   }
 
   #read(vm: string, answer: Completion<VmInput>): void {

@@ -10,6 +10,7 @@ import {
 } from '../../../ports/domains.ts';
 import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
 import { isOwnDomain } from '../../../protocols/vms/domains/discovery.ts';
+import { wouldAbsenceProveRemoval } from '../../../protocols/vms/domains/mirror.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
@@ -34,6 +35,8 @@ type DomainWatchMessage =
   | { readonly type: 'poll' }
   | { readonly type: 'readAhead' }
   | { readonly type: 'planRound' }
+  | { readonly type: 'ownershipChanged'; readonly vm: string }
+  | { readonly type: 'pinged'; readonly isAnswered: boolean }
   | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'reconciled'; readonly vm: string; readonly outcome: Outcome<void> };
 
@@ -64,6 +67,8 @@ class DomainWatcher {
     string,
     { readonly message: string; readonly count: number }
   >();
+  /** libvirtd serves no client until it has tried to start the domains that have autostart. */
+  #daemonState: 'unknown' | 'asked' | 'serving' = 'unknown';
   #vmsLeftInRound: string[] = [];
   #roundPlanningWork: InterruptibleWork<void> | null = null;
   #xmlParsingWork: InterruptibleWork<void> | null = null;
@@ -83,6 +88,10 @@ class DomainWatcher {
         done(verdict);
       });
     });
+    dependencies.ownership.onChange(
+      context.listener<string>((vm) => ({ type: 'ownershipChanged', vm })),
+    );
+    this.#pingDaemon(context);
     schedulePoll(context, DOMAIN_POLL_INTERVAL_US);
   }
 
@@ -90,6 +99,11 @@ class DomainWatcher {
     if (message.type === 'poll') return this.#poll(context);
     if (message.type === 'readAhead') return this.#preparseDomainXml(context);
     if (message.type === 'planRound') return this.#continueRoundPlanning(context);
+    if (message.type === 'ownershipChanged') return this.#lookSoon(message.vm, context);
+    if (message.type === 'pinged') {
+      this.#daemonState = message.isAnswered ? 'serving' : 'unknown';
+      return;
+    }
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
     this.#report(message.vm, message.outcome, context);
@@ -98,11 +112,37 @@ class DomainWatcher {
   #admit(question: DomainStartQuery, done: Completion<void>): void {
     const { knowledge, domains, writers, ownership, run } = this.#dependencies;
     const { name, uuid, unguardedDisks } = question;
-    if (unguardedDisks === undefined) return run(new AdmitDomainStart(question, knowledge), done);
+    if (unguardedDisks === undefined) {
+      const mayBeAutostart = question.migrationId === null && knowledge.hasAutostart(name);
+      if (mayBeAutostart && this.#daemonState !== 'serving')
+        return done(failed(autostartError(name)));
+      return run(new AdmitDomainStart(question, knowledge), done);
+    }
     if (writers === null || ownership.hasCaughtUp?.() === false)
       return done(failed(new DwcpError(UNDECIDED_CODE, 'the agent has not read the log yet')));
-    const vms = [...domains.managedVms(knowledge)];
+    // libvirt has one domain for each name, so the VM's own is gone, even if the log does not say so yet.
+    const isSuccessor =
+      domains.domainKnowledge.get(name)?.spec.uuid !== uuid &&
+      wouldAbsenceProveRemoval(name, knowledge);
+    const vms = [...domains.managedVms(knowledge)].filter(({ vm }) => !isSuccessor || vm !== name);
     runStepsWithoutClock(writers.admitDomain({ name, uuid }, unguardedDisks, vms), done);
+  }
+
+  #pingDaemon(context: Context): void {
+    const { libvirt } = this.#dependencies;
+    if (this.#daemonState !== 'unknown' || !libvirt.isPresent()) return;
+    this.#daemonState = 'asked';
+    const done = context.completion<unknown>(({ ok }) => ({ type: 'pinged', isAnswered: ok }));
+    context.effect(() => libvirt.list(done));
+  }
+
+  /** A domain that has just come, or is about to leave, does not wait for its turn. */
+  #lookSoon(vm: string, context: Context): void {
+    const { ownership, knowledge } = this.#dependencies;
+    if (ownership.hasCaughtUp?.() === false || this.#reconcilingVms.has(vm)) return;
+    if (knowledge.domains.get(vm) === null || !isOwnDomain(vm, knowledge)) return;
+    this.#vmsLeftInRound = [vm, ...this.#vmsLeftInRound.filter((each) => each !== vm)];
+    if (ownership.get(vm)?.migration) this.#reconcileNext(context);
   }
 
   /** What the hook goes by when no agent answers. Thousands of VMs take several polls. */
@@ -131,6 +171,7 @@ class DomainWatcher {
     const { ownership, domains, libvirt } = this.#dependencies;
     schedulePoll(context, DOMAIN_POLL_INTERVAL_US);
     context.effect(() => libvirt.retryOrphanCleanup());
+    this.#pingDaemon(context);
     if (ownership.hasCaughtUp?.() === false) return;
     if (this.#xmlParsingWork === null) this.#preparseDomainXml(context);
     if (!runSlice(context, domains.parseDefinitions()).done) return;
@@ -193,4 +234,11 @@ class DomainWatcher {
     if (count === 2)
       context.effect(() => this.#dependencies.warn({ ...(vm && { vm }), hint }, message));
   }
+}
+
+function autostartError(vm: string): DwcpError {
+  const what = `libvirt is still starting, and leaves the autostart of "${vm}" to dwcp`;
+  return new DwcpError('ERR_DWCP_GUEST_BUSY', what, {
+    hint: 'dwcp starts it once it has a quorum, unless it was stopped.',
+  });
 }

@@ -20,7 +20,7 @@ export function vmLink(vm) {
   return html`<a href=${`/events?${new URLSearchParams({ vm })}`} title="Show its events">${vm}</a>`;
 }
 
-export const isStopped = ({ state }) => state === 'stopped' || state === 'off';
+export const isStopped = ({ state }) => ['stopped', 'off', 'deleted'].includes(state);
 
 function mayMigrate(vm) {
   return isStopped(vm)

@@ -27,11 +27,8 @@ export async function keepDefinition(
   await syncPathAsync(file);
   // libvirt may refuse again and again to drop the definition.
   if (earlierNames.includes(fileName)) return;
-  const what = `this host's definition of "${name}" is not the cluster's, and gives way to it`;
-  logger?.warn(
-    { vm: name },
-    `${what}. It may have an edit that you need, so it is kept as ${file}`,
-  );
+  const what = `dwcp drops a definition or snapshot list of "${name}" that the cluster does not have`;
+  logger?.warn({ vm: name }, `${what}. You may need it, so it is kept as ${file}`);
   await removeOldest(earlierNames.map((each) => join(directory, each)));
 }
 

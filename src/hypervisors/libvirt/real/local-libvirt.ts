@@ -18,6 +18,7 @@ import { hasSocket, libvirtRootOf, savesAtShutdown } from './installation.ts';
 import { moveSavedMemoryAside } from './keep-aside.ts';
 import { RealOverlaySearch, refuseUnknownOverlays } from './overlays.ts';
 import { activeDomains } from './running-domains.ts';
+import { checkSnapshotFiles } from './snapshot-files.ts';
 
 export function hasLibvirt(settings: LibvirtSettings | undefined): boolean {
   return hasSocket(settings?.socket ?? DEFAULT_LIBVIRT_SOCKET);
@@ -33,6 +34,8 @@ export function realLocalLibvirt(
     | 'wasActiveAtDaemonStop'
     | 'checkFilesAllowed'
     | 'activeDomains'
+    | 'checkSnapshotFiles'
+    | 'warn'
   >,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
@@ -48,6 +51,9 @@ export function realLocalLibvirt(
       readOrNull(() => statSync(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`)) !== null,
     savesAtShutdown: () => savesAtShutdown(socket),
     activeDomains: (done) => completeFromPromise(() => activeDomains(socket), done),
+    checkSnapshotFiles: (snapshot, done) =>
+      completeFromPromise(() => checkSnapshotFiles(snapshot), done),
+    warn: (vm, message) => logger?.warn({ vm }, message),
     overlays: new RealOverlaySearch(),
     checkFilesAllowed: (name, spec, done) =>
       completeFromPromise(async () => {

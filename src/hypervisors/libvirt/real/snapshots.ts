@@ -19,10 +19,12 @@ const PROCEDURES_BY_KIND = {
 } as const;
 const SNAPSHOT_IS_CURRENT_PROCEDURE = 271;
 const SNAPSHOT_FLAGS = { secrets: 1, redefine: 1, current: 2, metadataOnly: 2 } as const;
+const VALIDATE_CHECKPOINT_FLAG = 4;
+const CHECKPOINT_INCONSISTENT_ERROR = 109;
 
 type SnapshotCalls = Pick<
   LibvirtConnection,
-  'snapshots' | 'defineSnapshot' | 'deleteSnapshotMetadata'
+  'snapshots' | 'defineSnapshot' | 'isCheckpointIntact' | 'deleteSnapshotMetadata'
 >;
 
 export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCalls {
@@ -65,6 +67,12 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
         int(SNAPSHOT_FLAGS.redefine | (isCurrent ? SNAPSHOT_FLAGS.current : 0)),
       ];
       completeFromPromise(() => ask(PROCEDURES_BY_KIND[kind].create, args, () => {}), done);
+    },
+    isCheckpointIntact(id, { xml }, done) {
+      const args = [domain(id), text(xml), int(SNAPSHOT_FLAGS.redefine | VALIDATE_CHECKPOINT_FLAG)];
+      const procedure = PROCEDURES_BY_KIND.checkpoint.create;
+      const resultsByErrorCode = { [CHECKPOINT_INCONSISTENT_ERROR]: false };
+      channel.call({ program, procedure, args, read: () => true, resultsByErrorCode }, done);
     },
     deleteSnapshotMetadata(id, { kind, name }, done) {
       const args = [text(name), domain(id), int(SNAPSHOT_FLAGS.metadataOnly)];

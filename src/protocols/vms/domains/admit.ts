@@ -15,12 +15,14 @@ import {
 } from '../procedure.ts';
 import { wouldStopChangeState } from '../restart/wanted.ts';
 import { homeHostOf } from './knowledge.ts';
+import { isInstalledHere, wasDefinedHere } from './mirror.ts';
 
-type Phase = 'catchingUp' | 'awaitingExit' | 'placing' | 'registering';
+type Phase = 'catchingUp' | 'renaming' | 'awaitingExit' | 'placing' | 'registering';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp', 'ended'],
-  catchingUp: ['awaitingExit', 'placing', 'registering', 'ended'],
+  renaming: ['placing', 'registering', 'ended'],
+  catchingUp: ['renaming', 'awaitingExit', 'placing', 'registering', 'ended'],
   awaitingExit: ['placing', 'registering', 'ended'],
   placing: ['placing', 'registering', 'ended'],
   registering: ['ended'],
@@ -59,7 +61,9 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
         }
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
-        return this.#admitOrRefuse(true);
+        return this.#followRename() ?? this.#admitOrRefuse(true);
+      case 'renaming':
+        return this.#admitOrRefuse(false);
       case 'awaitingExit':
         return input.type !== 'timeout' && this.knowledge.hasProcess(this.vm)
           ? []
@@ -69,6 +73,14 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       case 'registering':
         return input.type === 'done' ? this.succeed() : [];
     }
+  }
+
+  /** libvirt has one domain for each UUID, so another name on its home is a `virsh domrename`. */
+  #followRename(): VmEffects<void> | null {
+    const { vm: to, knowledge } = this;
+    const from = knowledge.domains.vmOfUuid(this.#startQuery.uuid) ?? to;
+    if (from === to || !trustsPeers(knowledge) || !wasDefinedHere(from, knowledge)) return null;
+    return this.enter('renaming', { type: 'renameDomain', from, to });
   }
 
   #admitOrRefuse(mayWait: boolean): VmEffects<void> {
@@ -105,8 +117,9 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
     if (spec.epoch < epoch && trustsPeers(this.knowledge)) {
       this.#definitionWriteAttempts += 1;
       // After a short run only the history names this home, and a registration overwrites that.
+      const isInstalled = isInstalledHere(vm, this.knowledge) || undefined;
       const domain = {
-        spec: { ...spec, host: self, epoch },
+        spec: { ...spec, host: self, epoch, isInstalled },
         autostart: this.knowledge.hasAutostart(vm),
       };
       return this.enter('placing', { type: 'putDomain', domain });

@@ -1,5 +1,5 @@
 /**
- * `dwcp vm adopt --libvirt` and `dwcp vm release`. A running domain never has a definition in the
+ * `dwcp vm adopt --libvirt`. A running domain never has a definition in the
  * log without an owner, because any host could then start it a second time.
  */
 import type { DomainOptions, LocalDomain } from '../../../ports/domains.ts';
@@ -7,7 +7,6 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { definitionChecksum, unsharedWritableFiles } from '../../libvirt/definition.ts';
-import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import { sharedDirectoriesOf } from '../../settings/table.ts';
 import {
   type AdoptedCopy,
@@ -18,12 +17,16 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
+import { departedCopyRefusal } from './departed.ts';
 import { homeHostOf, isExempt, type LoggedDomain, sharedDisksWithSetting } from './knowledge.ts';
+import { isDeletedDomain, isInstalledHere } from './mirror.ts';
 
 type Phase =
   | 'catchingUp'
   | 'settling'
   | 'finding'
+  | 'freeingName'
+  | 'settingAutostart'
   | 'surveying'
   | 'guarding'
   | 'reading'
@@ -35,10 +38,12 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp', 'ended'],
   catchingUp: ['settling', 'finding', 'ended'],
   settling: ['finding', 'ended'],
-  finding: ['surveying', 'findingWriters', 'writing', 'ended'],
+  freeingName: ['finding', 'ended'],
+  settingAutostart: ['findingWriters', 'writing', 'ended'],
+  finding: ['freeingName', 'settingAutostart', 'surveying', 'findingWriters', 'writing', 'ended'],
   surveying: ['guarding', 'ended'],
   guarding: ['reading', 'ended'],
-  reading: ['findingWriters', 'writing', 'ended'],
+  reading: ['settingAutostart', 'findingWriters', 'writing', 'ended'],
   findingWriters: ['attaching', 'ended'],
   attaching: ['writing', 'ended'],
   writing: ['ended'],
@@ -69,7 +74,10 @@ export class AdoptDomain extends Procedure<Phase, void> {
         if (!trustsPeers(this.knowledge)) return this.fail(pbftUnsupportedError());
         if (!this.#options.isAutomatic) return this.enter('finding', { type: 'readDomain' });
         return this.enter('settling', { type: 'requireSettledDomain' });
+      case 'settingAutostart':
+        return this.#store();
       case 'settling':
+      case 'freeingName':
         return this.enter('finding', { type: 'readDomain' });
       case 'finding':
       case 'reading':
@@ -97,6 +105,9 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const { vm, knowledge } = this;
     if (local === null) return this.fail(noSuchDomainError(vm, knowledge.self));
     if (this.#options.isAutomatic && !this.#isStillWanted(local)) return this.succeed();
+    const isSuccessor = knowledge.domains.vmOfUuid(local.uuid) === null;
+    if (!isGuarded && isSuccessor && isDeletedDomain(vm, knowledge))
+      return this.enter('freeingName', { type: 'forgetDeletedDomain' });
     const refusal = this.#conflictRefusal(local);
     if (refusal !== null) return this.fail(refusal);
     const isSame = local.uuid === this.#localDomain?.uuid;
@@ -107,8 +118,14 @@ export class AdoptDomain extends Procedure<Phase, void> {
         ? this.fail(noSuchDomainError(vm, knowledge.self))
         : this.enter('surveying', { type: 'survey' });
     }
+    const { autostart } = this.#domainToLog();
+    if (autostart === local.autostart) return this.#store();
+    return this.enter('settingAutostart', { type: 'setAutostart', autostart });
+  }
+
+  #store(): VmEffects<void> {
     const domain = this.#domainToLog();
-    if (!local.isActive || knowledge.hasProcess(vm)) {
+    if (!this.#localDomain?.isActive || this.knowledge.hasProcess(this.vm)) {
       return this.enter('writing', { type: 'putDomain', domain });
     }
     return this.enter('findingWriters', { type: 'findOtherWriters', spec: domain.spec });
@@ -129,7 +146,8 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const unreachableHosts = hosts
       .map(({ host }) => host)
       .filter((host) => !reachableHosts.includes(host));
-    if (unreachableHosts.length > 0) return this.fail(hostsUnreachableError(vm, unreachableHosts));
+    const refusal = this.#refusalByUnreachableHosts(unreachableHosts);
+    if (refusal !== null) return this.fail(refusal);
     const request = {
       type: 'guard',
       vm,
@@ -143,6 +161,20 @@ export class AdoptDomain extends Procedure<Phase, void> {
       request,
       failsOnAnyError: true,
     });
+  }
+
+  #refusalByUnreachableHosts(hosts: readonly string[]): DwcpError | null {
+    const { vm, knowledge } = this;
+    const { departureReportOf } = knowledge.domains;
+    const silentHosts = hosts.filter((host) => departureReportOf(host) === null);
+    if (silentHosts.length > 0) return hostsUnreachableError(vm, silentHosts);
+    for (const host of hosts) {
+      const { spec } = this.#domainToLog();
+      const [id, disks] = [{ name: vm, uuid: spec.uuid }, knowledge.disksOf(spec)];
+      const refusal = departedCopyRefusal(id, disks, host, departureReportOf(host) ?? []);
+      if (refusal !== null) return refusal;
+    }
+    return null;
   }
 
   #describeCopy({ xml, isActive }: LocalDomain): AdoptedCopy {
@@ -181,7 +213,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
 
   #domainToLog(): LoggedDomain {
     assert(this.#localDomain !== null, 'the domain was found');
-    const { uuid, xml, isSaved, firmwareState, autostart } = this.#localDomain;
+    const { uuid, xml, isSaved, firmwareState, autostart, snapshots } = this.#localDomain;
     const options = this.#options;
     const previousDomain = this.knowledge.domains.get(this.vm);
     const { lastEpoch: epoch = 0 } = this.knowledge.log().histories.get(this.vm) ?? {};
@@ -193,6 +225,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
         ? this.#historyRevision
         : previousDomain.spec.currentAt;
     const host = this.knowledge.self;
+    const lacksAutostart = previousDomain?.autostart && !isInstalledHere(this.vm, this.knowledge);
     return {
       spec: {
         kind: 'libvirt',
@@ -204,75 +237,11 @@ export class AdoptDomain extends Procedure<Phase, void> {
         isSaved,
         firmwareState,
         currentAt,
+        snapshots: snapshots.ok ? snapshots.value : previousDomain?.spec.snapshots,
+        isInstalled: true,
       },
-      autostart: options.autostart ?? (autostart || previousDomain?.autostart === true),
+      autostart: options.autostart ?? (autostart || lacksAutostart === true),
     };
-  }
-}
-
-type ReleasePhase = 'catchingUp' | 'exempting' | 'removing' | 'releasing' | 'restoring';
-
-const RELEASE_TRANSITIONS: ProcedureTransitions<ReleasePhase> = {
-  new: ['catchingUp'],
-  catchingUp: ['exempting', 'removing', 'ended'],
-  exempting: ['removing', 'ended'],
-  removing: ['catchingUp', 'releasing', 'restoring', 'ended'],
-  releasing: ['restoring', 'ended'],
-  restoring: ['ended'],
-  ended: [],
-};
-
-/** Hands a domain back to this host's libvirt, with its autostart. */
-export class ReleaseDomain extends Procedure<ReleasePhase, void> {
-  #autostart = false;
-  #removalAttempts = 0;
-
-  constructor(vm: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, RELEASE_TRANSITIONS);
-  }
-
-  /** Right after a migration this host updates the definition, which may overtake one removal. */
-  protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
-    return this.#removalAttempts === 1
-      ? this.enter('catchingUp', { type: 'catchUp' })
-      : this.fail(error);
-  }
-
-  protected advance(phase: ReleasePhase | 'new'): VmEffects<void> {
-    if (phase === 'new') return this.enter('catchingUp', { type: 'catchUp' });
-    if (phase === 'catchingUp' || phase === 'exempting') return this.#remove();
-    if (phase === 'removing' && this.knowledge.hasProcess(this.vm)) {
-      return this.enter('releasing', { type: 'releaseGuest' });
-    }
-    if (phase === 'restoring' || !this.#autostart) return this.succeed();
-    return this.enter('restoring', { type: 'setAutostart', autostart: true });
-  }
-
-  #remove(): VmEffects<void> {
-    const { vm, knowledge } = this;
-    const loggedDefinition = this.knowledge.domains.get(vm);
-    const entry = knowledge.log().get(vm);
-    const host =
-      entry?.owner ??
-      (loggedDefinition && homeHostOf(loggedDefinition.spec, knowledge.log().histories.get(vm)));
-    if (entry?.migration || this.knowledge.isMigrating(vm)) {
-      const hint = 'Wait until the migration has ended, or cancel it.';
-      return this.fail(new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is migrating`, { hint }));
-    }
-    if (loggedDefinition === null || host !== knowledge.self) {
-      const hint = `Release it on ${host ?? 'the host where it last ran'}.`;
-      const what = `the domain "${vm}" is not on "${knowledge.self}"`;
-      return this.fail(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
-    }
-    if (this.phase === 'catchingUp' && this.#removalAttempts === 0 && trustsPeers(knowledge)) {
-      const { uuid } = loggedDefinition.spec;
-      return this.enter('exempting', { type: 'exemptDomain', uuid, name: null });
-    }
-    // libvirt would start it at the next boot, although nobody has confirmed its disks.
-    this.#autostart =
-      loggedDefinition.autostart && unconfirmedStartError(vm, knowledge.log()) === null;
-    this.#removalAttempts += 1;
-    return this.enter('removing', { type: 'putDefinition', spec: null });
   }
 }
 

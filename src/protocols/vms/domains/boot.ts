@@ -20,7 +20,7 @@ export function refusalToBoot(
   history: VmHistory | null,
 ): DwcpError | null {
   const home = homeHostOf(spec, history);
-  if (spec.isReplaced) return replacedDomainError(vm, home ?? spec.host);
+  if (spec.renamedTo !== undefined) return renamedDomainError(vm, spec.renamedTo, spec.host);
   const [local] = spec.isSaved ? ['its saved memory'] : unsharedWritableFiles(spec);
   const isOverruled = history !== null && (spec.currentAt ?? -1) >= history.revision;
   const unreportedOn = isOverruled ? null : (history?.unreportedOn ?? null);
@@ -48,10 +48,9 @@ export function refusalToBoot(
   return null;
 }
 
-export function replacedDomainError(vm: string, host: string): DwcpError {
-  const what = `"${vm}" was replaced on "${host}" by a domain with the same name and another UUID, which dwcp does not manage`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `To keep the old domain, rename the new one. To manage the new one instead, run on ${host}: ${shell`dwcp vm undefine ${vm}`} && ${shell`dwcp vm adopt --libvirt ${vm}`}`,
+function renamedDomainError(vm: string, name: string, host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was renamed to "${name}" on "${host}"`, {
+    hint: `Use that name. If another VM has it, run on ${host}: ${shell`virsh domrename ${name} NAME`}`,
   });
 }
 

@@ -64,7 +64,9 @@ export class DomainDiscovery {
       if (task === 'reconcile' && progress !== 'outlived') return [];
       const { message, hint } = failure ?? {};
       const text = task === 'adopt' && hint ? `${message}. ${hint}` : message;
-      return { ...listed, ...(task === 'reconcile' && { isLeftover: true }), failure: text };
+      const vm = this.#knowledge.domains.vmOfUuid(listed.uuid);
+      const isLeftover = task === 'reconcile' && vm !== null && !isOwnDomain(vm, this.#knowledge);
+      return { ...listed, ...(isLeftover && { isLeftover }), failure: text };
     });
   }
 
@@ -98,8 +100,7 @@ export class DomainDiscovery {
     const knowledge = this.#knowledge;
     const vm = knowledge.domains.vmOfUuid(uuid);
     if (vm === null) return 'adopt';
-    if (!isOwnDomain(vm, knowledge)) return 'reconcile';
-    return vm === name ? null : 'adopt';
+    return vm === name && isOwnDomain(vm, knowledge) ? null : 'reconcile';
   }
 
   #onEnded({ key, outcome, nowUs }: DiscoveryInput & { type: 'ended' }): DiscoveryEffect[] {

@@ -1,6 +1,11 @@
 /** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
 
-import type { DomainSpec, LocalDomain, ReportedDomain } from '../../../ports/domains.ts';
+import type {
+  DepartedDomain,
+  DomainSpec,
+  LocalDomain,
+  ReportedDomain,
+} from '../../../ports/domains.ts';
 import type { Guarded } from '../../../ports/lease.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
@@ -34,12 +39,24 @@ export interface DomainKnowledge {
   /** This host runs a VM of that name which is no domain. */
   readonly isOtherKindRunning: (vm: string) => boolean;
   readonly reportOf: (host: string) => readonly ReportedDomain[];
+  /** The host's domains, if it has listed them at its shutdown and has not started since. */
+  readonly departureReportOf: (host: string) => readonly DepartedDomain[] | null;
   readonly exemptionOf: (uuid: string) => DomainExemption | null;
 }
 
 export type DomainAction =
   /** Reads the domain from this host's libvirt. Answered by `domainRead`. */
   | { readonly type: 'readDomain' }
+  /** Looks for the domain under any name. Answered by `domainFound`. */
+  | { readonly type: 'findDomain'; readonly uuid: string }
+  /** Gives this host's libvirt what it lacks of the mirror. */
+  | { readonly type: 'installDomain' }
+  | { readonly type: 'markDomainDeleted' }
+  | { readonly type: 'renameDomain'; readonly from: string; readonly to: string }
+  /** Removes the definition of a deleted domain, and keeps its XML on this host. */
+  | { readonly type: 'forgetDeletedDomain' }
+  /** Keeps the XML of the log's definition on this host. */
+  | { readonly type: 'keepDomainDefinition' }
   | { readonly type: 'requireSettledDomain' }
   | ({ readonly type: 'exemptDomain'; readonly uuid: string } & DomainExemption & Guarded)
   | { readonly type: 'defineDomain'; readonly xml: string }
@@ -63,10 +80,9 @@ export interface ExpectDomainAction {
   readonly isCancellableByStop: boolean;
 }
 
-export interface DomainReadResult {
-  readonly type: 'domainRead';
-  readonly domain: LocalDomain | null;
-}
+export type DomainReadResult =
+  | { readonly type: 'domainRead'; readonly domain: LocalDomain | null }
+  | { readonly type: 'domainFound'; readonly name: string | null };
 
 /**
  * A domain's home is the host where it last ran. That host's libvirt has the current definition,

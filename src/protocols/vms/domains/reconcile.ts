@@ -3,7 +3,7 @@
  * the domain's home, and every other host drops what an earlier run left there.
  */
 
-import type { DomainOverlay, LocalDomain } from '../../../ports/domains.ts';
+import type { DomainOverlay, DomainSpec, LocalDomain } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -21,27 +21,43 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
-import { replacedDomainError } from './boot.ts';
 import { isOwnDomain } from './discovery.ts';
-import { type DomainAction, homeHostOf, sharedDisksWithSetting } from './knowledge.ts';
+import {
+  type DomainAction,
+  homeHostOf,
+  type LoggedDomain,
+  sharedDisksWithSetting,
+} from './knowledge.ts';
+import { isDeletedDomain, isInstalledHere, wouldAbsenceProveRemoval } from './mirror.ts';
 
-type Phase = 'reading' | 'catchingUp' | 'fixing';
+type Phase = 'reading' | 'finding' | 'catchingUp' | 'fixing';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['reading', 'ended'],
-  reading: ['catchingUp', 'fixing', 'ended'],
+  reading: ['catchingUp', 'finding', 'fixing', 'ended'],
+  finding: ['fixing', 'ended'],
   catchingUp: ['reading', 'ended'],
   fixing: ['reading', 'ended'],
   ended: [],
 };
 
 /** Enough for each kind of fix once. What is left waits for the next run. */
-const FIXES_PER_RUN_MAX = 5;
+const FIXES_PER_RUN_MAX = 6;
+
+const PRESENT: Partial<DomainSpec> = {
+  isInstalled: true,
+  isDeleted: undefined,
+  renamedTo: undefined,
+};
 
 export class ReconcileDomain extends Procedure<Phase, void> {
   #hasCaughtUp = false;
   #appliedFixCount = 0;
+  #hasInstalled = false;
   #abandonedEpochBeforeRead: number | null = null;
+  /** What libvirt answered tells nothing if the VM has come or gone meanwhile. */
+  #epochBeforeRead = 0;
+  #wasAbsenceProofBeforeRead = false;
 
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -58,26 +74,43 @@ export class ReconcileDomain extends Procedure<Phase, void> {
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
-    if (this.#isMigrating() || this.#appliedFixCount === FIXES_PER_RUN_MAX) return this.succeed();
-    if (phase !== 'reading') return this.#read();
+    if (this.#appliedFixCount === FIXES_PER_RUN_MAX) return this.succeed();
+    if (this.#isMigrating() && !this.#isLiveSource()) return this.succeed();
+    if (phase !== 'reading' && phase !== 'finding') return this.#read();
+    if (this.#lastEpoch() !== this.#epochBeforeRead) return this.succeed();
+    if (input.type === 'domainFound') return this.#apply(this.#fixForRemovedDomain(input.name));
     assert(input.type === 'domainRead', 'a read is answered with the domain');
-    const fix =
-      this.#fixForAbandonedLaunch(input.domain) ??
-      this.#fixForReplacedDomain(input.domain) ??
-      (input.domain && this.#fixFor(input.domain));
+    const local = input.domain;
+    if (this.#isMigrating()) return this.#apply(local && this.#fixDuringMigration(local));
+    return this.#apply(
+      this.#fixForAbandonedLaunch(local) ??
+        this.#searchForMissingDomain(local) ??
+        (local && this.#fixFor(local)),
+    );
+  }
+
+  #apply(fix: VmAction | DwcpError | null): VmEffects<void> {
     if (fix === null) return this.succeed();
     if (!this.#hasCaughtUp) {
       this.#hasCaughtUp = true;
       return this.enter('catchingUp', { type: 'catchUp' });
     }
     if (fix instanceof DwcpError) return this.fail(fix);
+    if (fix.type === 'findDomain') return this.enter('finding', fix);
     this.#appliedFixCount += 1;
+    this.#hasInstalled ||= fix.type === 'installDomain';
     return this.enter('fixing', fix);
   }
 
   #read(): VmEffects<void> {
     this.#abandonedEpochBeforeRead = this.knowledge.domains.abandonedLaunchEpoch(this.vm);
+    this.#epochBeforeRead = this.#lastEpoch();
+    this.#wasAbsenceProofBeforeRead = wouldAbsenceProveRemoval(this.vm, this.knowledge);
     return this.enter('reading', { type: 'readDomain' });
+  }
+
+  #lastEpoch(): number {
+    return this.knowledge.log().histories.get(this.vm)?.lastEpoch ?? 0;
   }
 
   /**
@@ -98,22 +131,39 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     );
   }
 
-  /** A domain that was deleted and created again usually has the old one's disks and addresses. */
-  #fixForReplacedDomain(local: LocalDomain | null): DomainAction | DwcpError | null {
+  #isLiveSource(): boolean {
+    const { self, log, hasProcess } = this.knowledge;
+    const entry = log().get(this.vm);
+    return entry?.owner === self && entry.migration !== null && hasProcess(this.vm);
+  }
+
+  /** A migration carries the definition and the snapshots, but autostart comes from the log. */
+  #fixDuringMigration({ uuid, autostart }: LocalDomain): DomainAction | null {
     const { vm, knowledge } = this;
     const logged = knowledge.domains.get(vm);
-    if (
-      logged === null ||
-      homeHostOf(logged.spec, knowledge.log().histories.get(vm)) !== knowledge.self
-    )
-      return null;
-    // A stopped libvirt lists no domains, which does not mean that they are gone.
-    if (!knowledge.domains.hasLibvirt()) return null;
-    const isReplaced = local !== null && local.uuid !== logged.spec.uuid;
-    const isLogUpToDate = isReplaced === (logged.spec.isReplaced ?? false);
-    if (isLogUpToDate || !trustsPeers(knowledge))
-      return isReplaced ? replacedDomainError(vm, knowledge.self) : null;
-    return { type: 'putDomain', domain: { ...logged, spec: { ...logged.spec, isReplaced } } };
+    if (logged?.spec.uuid !== uuid || logged.autostart === autostart) return null;
+    const mayReport = isInstalledHere(vm, knowledge) && trustsPeers(knowledge);
+    return mayReport ? { type: 'putDomain', domain: { ...logged, autostart } } : null;
+  }
+
+  #searchForMissingDomain(local: LocalDomain | null): DomainAction | null {
+    const { vm, knowledge } = this;
+    const spec = knowledge.domains.get(vm)?.spec;
+    if (spec === undefined || local?.uuid === spec.uuid || !this.#isAbsenceProof()) return null;
+    const isKnown = isDeletedDomain(vm, knowledge) && spec.renamedTo === undefined;
+    return isKnown ? null : { type: 'findDomain', uuid: spec.uuid };
+  }
+
+  #fixForRemovedDomain(name: string | null): DomainAction | null {
+    if (name === this.vm || !this.#isAbsenceProof()) return null;
+    if (name === null) return { type: 'markDomainDeleted' };
+    return { type: 'renameDomain', from: this.vm, to: name };
+  }
+
+  #isAbsenceProof(): boolean {
+    const { vm, knowledge } = this;
+    const isProof = this.#wasAbsenceProofBeforeRead && wouldAbsenceProveRemoval(vm, knowledge);
+    return isProof && trustsPeers(knowledge);
   }
 
   #fixFor(local: LocalDomain): DomainAction | DwcpError | null {
@@ -123,6 +173,8 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     const vm = knowledge.domains.vmOfUuid(local.uuid) ?? this.vm;
     const logged = knowledge.domains.get(vm);
     if (logged?.spec.uuid !== local.uuid || knowledge.domains.isStarting(vm)) return null;
+    if (vm !== this.vm && !local.isActive && wouldAbsenceProveRemoval(vm, knowledge))
+      return trustsPeers(knowledge) ? { type: 'renameDomain', from: vm, to: this.vm } : null;
     if (vm !== this.vm && (local.isActive || isOwnDomain(vm, knowledge))) return null;
     // The log may be wrong about where this domain belongs.
     if (unconfirmedStartError(vm, knowledge.log()) !== null) return null;
@@ -141,12 +193,27 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       const isLeftoverDefinition = home !== null && owner !== self && !local.isActive;
       return isLeftoverDefinition ? { type: 'undefineDomain', spec } : null;
     }
-    if ((owner ?? self) !== self) return null;
+    // A write would make a start that is under way fail.
+    if ((owner ?? self) !== self || knowledge.isStartingOrAdopting(vm)) return null;
     const xml = withPersistentTpmXml(local.xml);
     if (xml !== local.xml) return { type: 'defineDomain', xml };
-    const { isSaved, firmwareState = spec.firmwareState } = local;
-    const autostart = logged.autostart || local.autostart;
-    const isLoggedHomeHostCurrent = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
+    const isInstalled = isInstalledHere(vm, knowledge);
+    if (!isInstalled && !this.#hasInstalled && mayLackPartOfMirror(local, logged))
+      return { type: 'installDomain' };
+    return this.#reportFor(local, logged);
+  }
+
+  /** This host is the home, and its libvirt has got all of the mirror. */
+  #reportFor(local: LocalDomain, logged: LoggedDomain): DomainAction | DwcpError | null {
+    const { vm, knowledge } = this;
+    const { self } = knowledge;
+    const { spec } = logged;
+    const history = knowledge.log().histories.get(vm);
+    const epoch = history?.lastEpoch ?? 0;
+    const { xml, isSaved, autostart, firmwareState = spec.firmwareState } = local;
+    const snapshots = local.snapshots.ok ? local.snapshots.value : spec.snapshots;
+    const hasNewEpoch = history?.lastOwner === self && spec.epoch < epoch;
+    const isReportCurrent = isInstalledHere(vm, knowledge) && !hasNewEpoch && !spec.isDeleted;
     const isDefinitionUnchanged =
       xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
     if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return notSyncedUnderPbftError(vm);
@@ -156,25 +223,27 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       sharedDirectoriesOf(knowledge.settings()),
     );
     const hasSameFiles =
+      snapshots === spec.snapshots &&
       JSON.stringify([unusedOverlays, firmwareState ?? [], sharedDisks]) ===
-      JSON.stringify([spec.unusedOverlays ?? [], spec.firmwareState ?? [], spec.sharedDisks]);
-    if (
-      !(isLoggedHomeHostCurrent && isDefinitionUnchanged && hasSameFiles) &&
-      trustsPeers(knowledge)
-    ) {
-      const epoch = history?.lastEpoch ?? 0;
-      const files = { firmwareState, unusedOverlays, sharedDisks, sharedBySetting };
-      const current = { ...spec, ...files, xml, isSaved, host: self, epoch };
+        JSON.stringify([spec.unusedOverlays ?? [], spec.firmwareState ?? [], spec.sharedDisks]);
+    if (!(isReportCurrent && isDefinitionUnchanged && hasSameFiles) && trustsPeers(knowledge)) {
+      const files = { firmwareState, unusedOverlays, sharedDisks, sharedBySetting, snapshots };
+      const current = { ...spec, ...files, ...PRESENT, xml, isSaved, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };
     }
-    // libvirt would try it at boot, before any agent can answer the hook.
-    if (local.autostart) return { type: 'setAutostart', autostart: false };
     // Migrations go by the record, which may have replaced a lost one or missed an adoption.
     const { recordedSharedDisks = spec.sharedDisks } = local;
     const areSharedDisksRecorded =
       JSON.stringify(recordedSharedDisks) === JSON.stringify(spec.sharedDisks);
-    return areSharedDisksRecorded ? null : { type: 'recordSharedDisks', spec };
+    if (!areSharedDisksRecorded) return { type: 'recordSharedDisks', spec };
+    return local.snapshots.ok ? null : unmirroredSnapshotsError(vm, local.snapshots.error);
   }
+}
+
+/** A migration leaves autostart behind, and one that ended in a crash also the snapshots. */
+function mayLackPartOfMirror(local: LocalDomain, { spec, autostart }: LoggedDomain): boolean {
+  const hasNoSnapshots = !local.isActive && local.snapshots.ok && !local.snapshots.value;
+  return (autostart && !local.autostart) || (hasNoSnapshots && spec.snapshots !== undefined);
 }
 
 /** An operator may have defined the domain with other disks than those that it runs on. */
@@ -190,6 +259,11 @@ function strayCopyError(vm: string, self: string, host: string | null): DwcpErro
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `Two copies would corrupt its disks. If it runs there too, end this one: ${shell`virsh destroy ${vm}`}`,
   });
+}
+
+function unmirroredSnapshotsError(vm: string, { code, message, hint }: DwcpError): DwcpError {
+  const what = `a failover of "${vm}" would restore an older list of its snapshots: ${message}`;
+  return new DwcpError(code, what, { hint: hint ?? 'The agent keeps trying.' });
 }
 
 function notSyncedUnderPbftError(vm: string): DwcpError {

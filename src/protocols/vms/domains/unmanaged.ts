@@ -4,6 +4,7 @@ import { GUEST_NAME_RULE, isGuestName } from '../../../util/input/name.ts';
 import { shell } from '../../../util/shell.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 import { homeHostOf, isExempt } from './knowledge.ts';
+import { isDeletedDomain } from './mirror.ts';
 
 interface LocatedDomain extends ReportedDomain {
   readonly host: string;
@@ -72,10 +73,11 @@ export class UnmanagedDomains {
     if (!isGuestName(name)) return `a VM needs ${GUEST_NAME_RULE}`;
     const vm = knowledge.domains.vmOfUuid(uuid);
     if (vm !== null)
-      return `it has the UUID of the cluster's VM "${vm}"; if you renamed that, run: ${shell`dwcp vm undefine ${vm}`}`;
+      return `it has the UUID of the cluster's VM "${vm}"; that takes the new name once it is off, if no other VM has it`;
     // An interrupted adoption leaves a running domain with an owner, but without a definition.
     const owner = knowledge.log().get(name)?.owner;
-    if (knowledge.isDefined(name) || (owner !== undefined && (owner !== host || state === 'off')))
+    const isTaken = knowledge.isDefined(name) && !isDeletedDomain(name, knowledge);
+    if (isTaken || (owner !== undefined && (owner !== host || state === 'off')))
       return `the cluster has another VM of this name; rename the domain, or run: ${shell`dwcp vm undefine ${name}`}`;
     if (isExempt(domain, knowledge.domains))
       return `it was released or undefined; to take it back, run on ${host}: ${shell`dwcp vm adopt --libvirt ${name}`}`;
@@ -92,9 +94,11 @@ export class UnmanagedDomains {
       return 'adopt it there, or run: dwcp config set libvirt.adopt true';
     if (!trustsPeers(knowledge)) return 'no domain is adopted while the cluster runs pbft';
     if (knowledge.group().leader === null) return 'its adoption waits for a quorum';
-    const deadHosts = knowledge.deadHosts();
-    if (deadHosts.length === 0) return null;
-    return `its adoption waits for ${deadHosts.join(', ')}, where libvirt could start a copy of it`;
+    const awaitedHosts = knowledge
+      .deadHosts()
+      .filter((host) => knowledge.domains.departureReportOf(host) === null);
+    if (awaitedHosts.length === 0) return null;
+    return `its adoption waits for ${awaitedHosts.join(', ')}, where libvirt could start a copy of it`;
   }
 }
 

@@ -8,6 +8,7 @@ import { shell } from '../../../util/shell.ts';
 import type { Cluster } from '../../placement/cluster.ts';
 import { bootAction, hostUnavailableRefusal, restartNoLongerWantedError } from '../boot.ts';
 import { contestedHostRefusal } from '../concurrent-starts.ts';
+import { deletedDomainError, wasDefinedHere } from '../domains/mirror.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -18,11 +19,12 @@ import {
 import { moreUrgentWaitingVms } from '../urgency.ts';
 import { isRestartWanted } from './wanted.ts';
 
-type Phase = 'catchingUp' | 'surveying' | 'booting';
+type Phase = 'catchingUp' | 'reading' | 'surveying' | 'booting';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
-  catchingUp: ['surveying', 'booting', 'ended'],
+  reading: ['surveying', 'booting', 'ended'],
+  catchingUp: ['reading', 'surveying', 'booting', 'ended'],
   surveying: ['booting', 'ended'],
   booting: ['ended'],
   ended: [],
@@ -39,12 +41,15 @@ export class Restart extends Procedure<Phase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
-        if (moreUrgentWaitingVms(vm, knowledge).length === 0) return this.#boot();
-        return this.enter('surveying', {
-          type: 'survey',
-          isAutomaticStart: true,
-          neededHost: knowledge.self,
-        });
+        // The log may not have heard of a deletion that came just before a reboot.
+        if (wasDefinedHere(vm, knowledge)) return this.enter('reading', { type: 'readDomain' });
+        return this.#surveyOrBoot();
+      case 'reading': {
+        assert(input.type === 'domainRead', 'a read is answered with the domain');
+        const isMissing = input.domain?.uuid !== knowledge.domains.get(vm)?.spec.uuid;
+        if (isMissing && knowledge.domains.hasLibvirt()) return this.fail(deletedDomainError(vm));
+        return this.#surveyOrBoot();
+      }
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         const refusal = this.#keptRoomRefusal(input.cluster);
@@ -53,6 +58,16 @@ export class Restart extends Procedure<Phase, void> {
       case 'booting':
         return this.succeed();
     }
+  }
+
+  #surveyOrBoot(): VmEffects<void> {
+    const { vm, knowledge } = this;
+    if (moreUrgentWaitingVms(vm, knowledge).length === 0) return this.#boot();
+    return this.enter('surveying', {
+      type: 'survey',
+      isAutomaticStart: true,
+      neededHost: knowledge.self,
+    });
   }
 
   #keptRoomRefusal(cluster: Cluster): DwcpError | null {

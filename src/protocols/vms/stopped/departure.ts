@@ -7,6 +7,7 @@ import type { LoggedVm } from '../../../ports/stopped-vm.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { FORMAT_6 } from '../../ownership/formats.ts';
+import { deletedDomainError, isDeletedDomain } from '../domains/mirror.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -82,6 +83,7 @@ function refusalToDepart(vm: string, knowledge: HostKnowledge): DwcpError | null
   const owner = log().get(vm)?.owner;
   if (owner !== undefined)
     return refusal(`"${vm}" is in use on "${owner}"`, 'See its state with: dwcp vm list --all');
+  if (isDeletedDomain(vm, knowledge)) return deletedDomainError(vm);
   const host = hostOfStoppedVm(vm, knowledge) ?? self;
   if (host !== self)
     return refusal(`"${vm}" is stopped on "${host}", not on "${self}"`, 'Migrate it from there.');

@@ -1,6 +1,7 @@
 /** Where a stopped VM is. It has no owner, so its definition and its history tell. */
 
 import { VM_DEFINITION_PREFIX } from '../../../ports/ownership/types.ts';
+import { isDeletedDomain } from '../domains/mirror.ts';
 import type { HostKnowledge } from '../procedure.ts';
 
 type Knowledge = Pick<HostKnowledge, 'log' | 'needsOf'>;
@@ -13,12 +14,13 @@ export function hostOfStoppedVm(vm: string, { log, needsOf }: Knowledge): string
 }
 
 /** The stopped VMs that can start only on `host`, until they migrate. */
-export function stoppedVmsTiedTo(host: string, { log, needsOf }: Knowledge): readonly string[] {
+export function stoppedVmsTiedTo(host: string, knowledge: HostKnowledge): readonly string[] {
+  const { log, needsOf } = knowledge;
   return [...log().documents.byKey.keys()]
     .filter((key) => key.startsWith(VM_DEFINITION_PREFIX))
     .map((key) => key.slice(VM_DEFINITION_PREFIX.length))
     .filter((vm) => {
       const needs = log().get(vm) === null ? needsOf(vm) : null;
-      return needs?.ok === true && needs.value.diskHost === host;
+      return needs?.ok === true && needs.value.diskHost === host && !isDeletedDomain(vm, knowledge);
     });
 }

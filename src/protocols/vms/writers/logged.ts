@@ -5,6 +5,7 @@ import type { StoredSpec } from '../../../ports/vms.ts';
 import type { Writer, WrittenVolume } from '../../../ports/writers.ts';
 import { diskLocationOf } from '../../vmm/disks/written-disks.ts';
 import { homeHostOf } from '../domains/knowledge.ts';
+import { isDeletedDomain } from '../domains/mirror.ts';
 import type { HostKnowledge } from '../procedure.ts';
 
 export interface LoggedWriter extends Writer {
@@ -31,7 +32,7 @@ export function* managedVms(
     .map(({ vm }) => vm);
   for (const vm of new Set([...registeredVms, ...definedVms])) {
     const [spec, history, owner] = [specOf(vm), log().histories.get(vm), log().get(vm)?.owner];
-    if (spec === null && owner === undefined) continue;
+    if ((spec === null && owner === undefined) || isDeletedDomain(vm, knowledge)) continue;
     const lastHost = spec?.kind === 'libvirt' ? homeHostOf(spec, history) : history?.lastOwner;
     yield { vm, host: owner ?? lastHost ?? '', volumes: loggedVolumesOf(vm, knowledge) };
   }

@@ -30,7 +30,7 @@ export async function followsVirsh(lab: LibvirtCluster): Promise<void> {
     lab.shared,
   );
   assert.equal(adopted, 'vm1 is now managed by dwcp (running, with autostart)');
-  await until(async () => (await a.virsh('list', '--autostart', '--name')) === '', 'no autostart');
+  assert.equal(await a.virsh('list', '--autostart', '--name'), 'vm1');
   await ownerIs('a');
   assert.doesNotMatch(JSON.stringify(await cluster.definedVms()), new RegExp(SECRET));
 
