@@ -22,12 +22,10 @@ import { changedWhileStoppedError } from '../../../protocols/vms/stopped/departu
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
-import { shell } from '../../../util/shell.ts';
 import { runSteps, type Steps } from '../../../util/steps.ts';
 import { admitStoppedDomain } from '../admission.ts';
 import { domainNameConflictError, unmanagedCopyError } from '../local-libvirt.ts';
 import {
-  deleteSnapshotMetadata,
   listSnapshots,
   missingFrom,
   packSnapshots,
@@ -53,10 +51,10 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     const id = { name, uuid: spec.uuid };
     const local = await this.#readInactive(id);
     if (local?.isSaved) throw changedWhileStoppedError(name);
-    // The cluster keeps a definition that `virsh undefine` has removed.
-    if (local === null) return { kind: 'libvirt', uuid: id.uuid, xml: spec.xml };
-    const snapshots = packSnapshots(await this.#snapshotsOf(id));
-    return { kind: 'libvirt', uuid: id.uuid, xml: local.xml, ...(snapshots && { snapshots }) };
+    // A host that a migration never reached, or that was restored, has only the log's word.
+    const { xml } = local ?? spec;
+    const snapshots = local === null ? spec.snapshots : packSnapshots(await this.#snapshotsOf(id));
+    return { kind: 'libvirt', uuid: id.uuid, xml, ...(snapshots && { snapshots }) };
   }
 
   async filesOf(domain: StoppedDomain): Promise<readonly NamedVmFile[]> {
@@ -72,16 +70,13 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
   async admit(name: string, domain: StoppedDomain, images: readonly string[]): Promise<void> {
     const host = this.#host;
     const id = { name, uuid: domain.uuid };
-    const hasOldDefinition = (await this.#readInactive(id)) !== null;
+    await this.#readInactive(id);
     if (host.hook.problem) throw host.hook.problem;
     const root = parseXml(domain.xml, "the source's domain XML");
     host.checkXml(root, id);
     for (const each of [root, domainWithImages(id, images)])
       await toPromise((done) => host.checkXmlAndFiles(each, done));
-    const arriving = await this.#validSnapshotsOf(name, domain);
-    // A domain that started on another host without a migration has left its snapshots here.
-    const [left] = missingFrom(arriving, hasOldDefinition ? await this.#snapshotsOf(id) : []);
-    if (left !== undefined) throw leftSnapshotError(name, left);
+    await this.#validSnapshotsOf(name, domain);
   }
 
   requireNeeds({ xml }: StoppedDomain, leftOut: readonly string[]): Promise<readonly string[]> {
@@ -111,9 +106,6 @@ export class StoppedDomainDriver implements StoppedVmDriver<StoppedDomain> {
     const id = { name, uuid: domain.uuid };
     this.#host.snapshots.remove(id.uuid);
     if ((await this.#readInactive(id)) === null) return;
-    await this.#connected(id, function* (owner) {
-      yield* deleteSnapshotMetadata(owner, yield* listSnapshots(owner));
-    });
     await toPromise((done) => this.#libvirt.undefine(name, domain, done));
   }
 
@@ -170,12 +162,5 @@ function noLibvirtError(name: string): DwcpError {
   const what = `"${name}" is a domain, but libvirt does not run on this host`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'A stopped domain migrates only while libvirtd runs on both hosts.',
-  });
-}
-
-function leftSnapshotError(vm: string, { kind, name }: Snapshot): DwcpError {
-  const what = `an old definition of "${vm}" there has the ${kind} "${name}", which would be lost`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `If you no longer need it, run there: ${shell`virsh ${`${kind}-delete`} ${vm} ${name} --metadata`}`,
   });
 }
