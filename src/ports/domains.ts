@@ -220,6 +220,8 @@ export interface LocalLibvirt {
   activeDomains(done: Completion<readonly ActiveDomain[]>): void;
   /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */
   read(name: string, done: Completion<LocalDomain | null>): void;
+  /** The name under which libvirt has the domain, or only its managed save image. Null if it has neither. */
+  find(id: DomainId, done: Completion<string | null>): void;
   define(xml: string, done: Completion<void>): void;
   /** Gives libvirt what it lacks of the log's definition, autostart and snapshots, as `start` does. */
   install(name: string, spec: DomainSpec, options: InstallOptions, done: Completion<void>): void;

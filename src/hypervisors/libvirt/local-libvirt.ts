@@ -178,6 +178,18 @@ export class HostLibvirt implements LocalLibvirt {
     });
   }
 
+  find({ name, uuid }: DomainId, done: Completion<string | null>): void {
+    const { isSaved } = this.#dependencies;
+    this.#run(done, function* (libvirt) {
+      const all = yield* call<readonly DomainId[]>((next) => libvirt.list('all', next));
+      const found = all.find((each) => each.uuid === uuid);
+      if (found !== undefined) return found.name;
+      // An image belongs to whichever domain has its name.
+      if (all.some((each) => each.name === name)) return null;
+      return (yield* call<boolean>((next) => isSaved(name, next))) ? name : null;
+    });
+  }
+
   define(xml: string, done: Completion<void>): void {
     this.#run(done, function* (libvirt) {
       yield* call<DomainId>((next) => libvirt.define(xml, next));

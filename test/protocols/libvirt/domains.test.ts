@@ -353,6 +353,7 @@ test('a missing domain counts as deleted or renamed only on a home that has had 
   assert.equal(fix(sceneOf('a'), null), 'markDomainDeleted');
   assert.equal(fix(sceneOf('a'), null, read({ uuid: 'another' })), 'markDomainDeleted');
   assert.equal(fix(sceneOf('a'), 'e'), 'renameDomain');
+  assert.equal(fix(sceneOf('a'), 'd'), 'ok');
   assert.equal(fix(sceneOf('a'), null, missing, false), 'nothing');
   assert.equal(fix(sceneOf('b'), null), 'nothing');
   assert.equal(fix(sceneOf('b', 'a'), null), 'nothing');

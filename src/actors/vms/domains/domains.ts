@@ -325,11 +325,9 @@ export class HostDomains {
     switch (action.type) {
       case 'findDomain':
         return this.#withLibvirt(done, (libvirt) =>
-          libvirt.list((listed) => {
-            if (!listed.ok) return answer(listed);
-            const name = listed.value.find(({ uuid }) => uuid === action.uuid)?.name ?? null;
-            answer(succeeded({ type: 'domainFound', name }));
-          }),
+          libvirt.find({ name: vm, uuid: action.uuid }, (found) =>
+            answer(found.ok ? succeeded({ type: 'domainFound', name: found.value }) : found),
+          ),
         );
       case 'installDomain':
         return this.#install(vm, done);
