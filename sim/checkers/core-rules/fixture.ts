@@ -164,6 +164,11 @@ export class CoreFixture extends LogFixture {
       case 'propose':
         if (action.command.type === 'claim') this.attestedClaim();
         return this.log.apply(action.command).ok ? { type: 'done' } : failure('ERR_DWCP_NOT_OWNER');
+      case 'readDomain': {
+        const spec = this.known.domains.get(this.vm)?.spec;
+        const state = { isActive: false, autostart: false, snapshots: succeeded(undefined) };
+        return { type: 'domainRead', domain: spec ? { ...spec, ...state } : null };
+      }
       case 'watchLog':
         return { type: 'timeout' };
       default:
