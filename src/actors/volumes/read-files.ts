@@ -9,7 +9,7 @@ import type { FileContents } from '../../ports/volumes.ts';
 import { isPackaged } from '../../protocols/libvirt/files.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
-import { type Completion, DwcpError } from '../../util/errors.ts';
+import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import { domainContentsOf } from '../definitions/domain-contents.ts';
@@ -41,7 +41,8 @@ export function* refuseDifferentReadFiles(
   contents: FileContents,
   start: StartAwayFromHome,
 ): Steps<void> {
-  const { vm, spec, host, home, loggedFiles, askHome } = start;
+  const { vm, spec, host, home, loggedFiles } = start;
+  let { askHome } = start;
   for (const { file, top } of yield* readFilesOf(contents, spec)) {
     if (loggedFiles.includes(file)) continue;
     // The log may spell the backing files of a disk otherwise than its header does.
@@ -54,7 +55,10 @@ export function* refuseDifferentReadFiles(
     const content = yield* call<FileFingerprint | null>((done) => contents.fingerprint(file, done));
     // A hook may yet activate it, and otherwise libvirt names it.
     if (content === null) continue;
-    const differs = yield* tryCall<boolean>((done) => askHome(file, content, done));
+    const ask = askHome;
+    const differs: Outcome<boolean> = yield* tryCall<boolean>((done) => ask(file, content, done));
+    // A failover must not wait for a hung host once for each file.
+    if (!differs.ok) askHome = null;
     if (!differs.ok && needsAnswer) throw uncheckedBackingFileError(start, file, top);
     if (!differs.ok || !differs.value) continue;
     const role = top === undefined ? `which "${vm}" reads` : `a backing file of ${top}`;
