@@ -41,7 +41,7 @@ after(async () => {
   await hosts.stop();
 });
 
-test('the writes of a VM that the guard must kill are held back too, and flushed after a renewal', async (t) => {
+test('the writes of a VM that the guard must kill are held back too, and end after a renewal', async (t) => {
   const { guard, watch, due } = await setUp(t, { prefix: host.prefix, timeoutMs: 10_000 });
   const disk = join(EXPORTED, 'killed');
   writeFileSync(disk, Buffer.alloc(2 ** 16));
@@ -61,7 +61,10 @@ test('the writes of a VM that the guard must kill are held back too, and flushed
 
   const hasEnded = async () => (await watch(due(vm, HOUR_MS))).endingVms.length === 0;
   await until(hasEnded, 'its writes end', { seen: () => guard.log });
-  assert.equal(readFileSync(disk)[0], 1);
+  // The guest never flushed the write. It lands, or fails if the dead process has lost its lock.
+  const lastContents = readFileSync(disk);
+  await delay(2 * LEASE_SEC * 1000);
+  assert.deepEqual(readFileSync(disk), lastContents);
   assert.ok(!isAlive(vm));
   assert.doesNotMatch(guard.log, WOULD_RESET);
 });
