@@ -313,7 +313,7 @@ function migrationIdentityOf(state: DestinationState): {
  * Whether an operator made this host the owner with `dwcp vm claim` before the commit. If so, the
  * VM may run here.
  */
-function isClaimedForThisHost(state: DestinationState, vm: VmOwnership | null): boolean {
+export function isClaimedForThisHost(state: DestinationState, vm: VmOwnership | null): boolean {
   return vm?.owner === state.options.self && vm.by.type === 'claimed' && vm.epoch >= state.epoch;
 }
 

@@ -14,6 +14,7 @@ import {
 import { protocolViolation } from '../errors.ts';
 import { memoryPageCountOf } from '../page-space.ts';
 import { DIGEST_PIECE_PAGES_MAX } from '../types.ts';
+import { isClaimedForThisHost } from './commit.ts';
 import { failBeforeCommit } from './discard.ts';
 import { onComparisonEnded, restartComparisonTimeout } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -114,7 +115,7 @@ export function onLocalDigestsRead(
  * stopped would only keep it from starting again.
  */
 export function endComparisonIfRunEnded(state: DestinationState, vm: VmOwnership | null): void {
-  const hasRunEnded = vm === null || vm.epoch > state.epoch;
+  const hasRunEnded = vm === null || (vm.epoch > state.epoch && !isClaimedForThisHost(state, vm));
   if (!hasRunEnded || state.isComparisonOver) return;
   const what = `cannot verify that "${state.guestName}" arrived intact: it no longer runs on ${state.options.self}`;
   const hint = 'Only the verification is missing. Check the VM with: dwcp vm list --all';
