@@ -26,6 +26,7 @@ import type { NodeMessage } from '../node/messages.ts';
 import { mayAlreadyRunError } from '../node/migrations/admission.ts';
 import type { KnownCause } from '../view/causes.ts';
 import type { NodeView } from '../view/view.ts';
+import type { UnregisterGate } from './unregister-gate.ts';
 
 /**
  * How long to wait for the replicated log to register a VM. A leader election takes under a second,
@@ -42,7 +43,7 @@ export interface AdoptionDependencies {
   readonly host: string;
   readonly ownership: Ownership;
   /** For the commands that unregister a VM. They wait until it has left this host's guard. */
-  readonly unregisterGate: Pick<Ownership, 'propose'>;
+  readonly unregisterGate: Pick<UnregisterGate, 'propose'>;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
   readonly offRecords: VmOffRecords;
@@ -167,10 +168,12 @@ export class VmAdopter {
     this.#vmsBeingAdopted.add(vm);
     const event = this.#noteOfGivingUp(vm, isConfirmedOff);
     const command = { type: 'unregister', vm, host, epoch: ownershipEntry.epoch, event } as const;
-    this.#dependencies.unregisterGate.propose([command], null, (answered) => {
+    const onAnswered: Completion<unknown> = (answered) => {
       this.#vmsBeingAdopted.delete(vm);
       done(answered);
-    });
+    };
+    // The guard waits as long as the VM's storage hangs, and other restarts wait for this call.
+    this.#dependencies.unregisterGate.propose([command], null, onAnswered, REGISTER_TIMEOUT_MS);
   }
 
   /** The log uses `detail` only to close a start that has no result yet. */

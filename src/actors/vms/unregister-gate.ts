@@ -39,11 +39,12 @@ export class UnregisterGate {
     }
   }
 
-  /** As `Ownership.propose`. The wait for the guard has the same timeout once more. */
+  /** As `Ownership.propose`. If the wait for the guard times out, nothing has been proposed. */
   propose(
     commands: CommandBatch,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
+    guardTimeoutMs: number | null = timeoutMs,
   ): void {
     const vm = this.#guardedVmOf(commands);
     if (vm === null) return this.#ownership.propose(commands, timeoutMs, done);
@@ -52,9 +53,9 @@ export class UnregisterGate {
       done(failed(stillGuardedError(vm)));
     };
     const timer =
-      timeoutMs === null
+      guardTimeoutMs === null
         ? null
-        : this.#clock.setTimer(this.#clock.nowUs() + timeoutMs * 1000, giveUp);
+        : this.#clock.setTimer(this.#clock.nowUs() + guardTimeoutMs * 1000, giveUp);
     const send = (): void => {
       timer?.cancel();
       this.#ownership.propose(commands, timeoutMs, done);
