@@ -17,7 +17,7 @@ export interface LeftoverDependencies {
   readonly host: VolumeInspector;
   readonly store: LeftoverStore;
   readonly machine: () => Pick<OwnershipMachine, 'get' | 'histories'>;
-  readonly registry: Pick<VolumeRegistry, 'vmExists' | 'loggedVolumesFor'>;
+  readonly registry: Pick<VolumeRegistry, 'vmExists' | 'isDeleted' | 'loggedVolumesFor'>;
   readonly peers: () => readonly string[];
   readonly ask: AskHosts;
 }
@@ -25,7 +25,7 @@ export interface LeftoverDependencies {
 export interface LeftoverQuery {
   /** Empty for all VMs. */
   readonly vm: string;
-  /** Only of the VMs that the cluster no longer has. */
+  /** Only of deleted VMs. */
   readonly onlyDeleted: boolean;
 }
 
@@ -40,7 +40,7 @@ export class HostLeftovers {
     const { store, registry } = this.#dependencies;
     const vms = store
       .vms()
-      .filter((vm) => (wanted === '' || vm === wanted) && !(onlyDeleted && registry.vmExists(vm)))
+      .filter((vm) => (wanted === '' || vm === wanted) && (!onlyDeleted || registry.isDeleted(vm)))
       .filter((vm) => this.#isElsewhere(vm));
     const files = yield* call<readonly LeftoverFile[]>((done) => store.list(vms, done));
     if (files.length > LEFTOVERS_MAX)

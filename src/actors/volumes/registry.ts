@@ -461,6 +461,12 @@ export class VolumeRegistry {
     return history?.lastOwner === this.#dependencies.self ? history.revision : null;
   }
 
+  /** Also true for a domain that libvirt has dropped, whose definition the log still keeps. */
+  isDeleted(vm: string): boolean {
+    const spec = this.#definitions.get(vm)?.spec;
+    return spec?.kind === 'libvirt' ? spec.isDeleted === true : !this.vmExists(vm);
+  }
+
   vmExists(vm: string): boolean {
     const isDefined = this.#definitions.document(vm) !== undefined;
     return isDefined || this.#dependencies.applied.machine.get(vm) !== null;
