@@ -22,10 +22,10 @@ import { findMissingState } from '../../src/hypervisors/libvirt/real/firmware-st
 import { hookFileOf, RealHook } from '../../src/hypervisors/libvirt/real/hook.ts';
 import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { refuseLibvirtQemu } from '../../src/hypervisors/qemu/startup/libvirt-qemu.ts';
-import type { DomainStartQuery } from '../../src/ports/domains.ts';
+import type { DomainHook, DomainStartQuery, ListedDomain } from '../../src/ports/domains.ts';
 import { withMigrationId } from '../../src/protocols/libvirt/hook.ts';
 import { element, formatXml } from '../../src/protocols/libvirt/xml.ts';
-import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
@@ -115,19 +115,49 @@ test("without an agent the hook refuses an unmanaged domain only for a managed V
   assert.match(await run('prepare', unmanaged('/san/other')), /^1 dwcp: .* has the name it's/);
 });
 
+function libvirtWithLeftover(hook: DomainHook) {
+  const down = failed(new DwcpError('ERR_DWCP_TIMEOUT', 'libvirtd does not answer'));
+  return {
+    hook,
+    isDown: false,
+    autostart: true,
+    isPresent: () => true,
+    list(done: Completion<readonly ListedDomain[]>) {
+      done(this.isDown ? down : succeeded([{ name: NAME, uuid: UUID, state: 'off' }]));
+    },
+    setAutostart(_: string, autostart: boolean, done: Completion<void>) {
+      this.autostart = autostart;
+      done(succeeded(undefined));
+    },
+  };
+}
+
+async function syncAMinute(list: HookUuidList): Promise<void> {
+  for (let round = 0; round <= 60; round += 1)
+    await toPromise<void>((done) => list.syncWithLog([], done));
+}
+
 test('the hook keeps a UUID that the log has lost while hosts are absent from a recovery', async (t) => {
   const { hook } = await installed(t);
   let hasAbsentHosts = true;
-  const list = new HookUuidList(hook, () => hasAbsentHosts);
-  const syncAMinute = async (): Promise<void> => {
-    for (let round = 0; round <= 60; round += 1)
-      await toPromise<void>((done) => list.syncWithLog([], done));
-  };
-  await syncAMinute();
+  const list = new HookUuidList(libvirtWithLeftover(hook), () => hasAbsentHosts);
+  await syncAMinute(list);
   assert.deepEqual([hook.guardedUuids(), list.mayBeLost(UUID)], [[UUID], true]);
   hasAbsentHosts = false;
-  await syncAMinute();
+  await syncAMinute(list);
   assert.deepEqual(hook.guardedUuids(), []);
+});
+
+test('a domain that was released while this host was down loses its autostart before the hook lets it start', async (t) => {
+  const { hook } = await installed(t);
+  const libvirt = libvirtWithLeftover(hook);
+  const list = new HookUuidList(libvirt, () => false);
+  libvirt.isDown = true;
+  await syncAMinute(list);
+  assert.deepEqual([hook.guardedUuids(), libvirt.autostart], [[UUID], true]);
+  libvirt.isDown = false;
+  await syncAMinute(list);
+  assert.deepEqual([hook.guardedUuids(), libvirt.autostart], [[], false]);
 });
 
 test('the hook refuses virsh migrate of a managed domain at the migrate step, without asking the agent', async (t) => {

@@ -89,7 +89,7 @@ export class HostDomains {
   constructor(dependencies: DomainDependencies) {
     this.#dependencies = dependencies;
     this.hookUuidList = new HookUuidList(
-      dependencies.ports.domains?.hook,
+      dependencies.ports.domains,
       () => absentHosts(dependencies.applied.machine).length > 0,
     );
     this.documents = new UnmanagedDomainDocuments(dependencies);
