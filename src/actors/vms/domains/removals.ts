@@ -59,6 +59,10 @@ export class DomainRemovals {
   *forgetDeleted(vm: string): Steps<void> {
     const knowledge = this.#dependencies.knowledge();
     if (!isDeletedDomain(vm, knowledge)) return;
+    // Until a rename has copied them, the old name has the VM's protection and rules.
+    const { uuid, renamedTo } = knowledge.domains.get(vm)?.spec ?? {};
+    if (renamedTo !== undefined && knowledge.domains.get(renamedTo)?.spec.uuid !== uuid)
+      throw unfinishedRenameError(vm, renamedTo);
     yield* this.keepDefinition(vm);
     if (isDeletedDomain(vm, knowledge)) yield* this.#remove(vm);
   }
@@ -172,6 +176,13 @@ function stillInUseError(vm: string): DwcpError {
   const what = `libvirt here has no domain "${vm}" any more, but the cluster is still using that VM`;
   return new DwcpError('ERR_DWCP_GUEST_BUSY', what, {
     hint: `Try again in a moment. See the VM with: ${shell`dwcp vm show ${vm}`}`,
+  });
+}
+
+function unfinishedRenameError(vm: string, to: string): DwcpError {
+  const what = `the name "${vm}" is not free until the cluster has followed its rename to "${to}"`;
+  return new DwcpError('ERR_DWCP_GUEST_BUSY', what, {
+    hint: `Try again in a moment. If another VM is called "${to}", give the domain a third name.`,
   });
 }
 
