@@ -73,6 +73,10 @@ export function imagesWithInternalSnapshot({ xml }: Snapshot): readonly string[]
     .flatMap(({ name, file }) => (names.includes(name) ? (file ?? []) : []));
 }
 
+export function creationTimeMsOf({ xml }: Snapshot): number {
+  return 1000 * Number(textAt(parseXml(xml), 'creationTime') ?? 0);
+}
+
 /**
  * Checks a peer's snapshot. Reverting to it starts the domain inside it, and deleting it deletes
  * its files, so `checkDomain` must accept both.

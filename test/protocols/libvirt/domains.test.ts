@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { knownStateOf, requiredStateOf } from '../../../src/actors/definitions/domain-contents.ts';
+import {
+  DomainRemovals,
+  type RemovalDependencies,
+} from '../../../src/actors/vms/domains/removals.ts';
 import type {
   DepartedDomain,
   DomainOptions,
@@ -169,6 +173,23 @@ test("a leftover local definition replaces the cluster's only if the operator as
       read(),
     )[2];
   assert.deepEqual([last(false), last(true)], ['ERR_DWCP_GUEST_STATE', 'putDomain']);
+});
+
+test("a domain that is defined and adopted again on another host keeps the log's snapshots", () => {
+  const scene = sceneOf('b');
+  scene.domains.set('d', { spec: { ...SPEC, host: 'b', snapshots: 'packed' }, autostart: false });
+  const adopt = new AdoptDomain({ name: 'd', disksAreCurrent: true }, scene.known);
+  steps(adopt, BEGIN, DONE);
+  const [put] = adopt.step(read());
+  assert.ok(put?.type === 'putDomain');
+  assert.deepEqual([put.domain.spec.snapshots, put.domain.spec.isInstalled], ['packed', undefined]);
+});
+
+test('the old name of a domain is not given away in the middle of its rename', () => {
+  const scene = new Scene();
+  scene.domains.set('d', { spec: { ...SPEC, isDeleted: true, renamedTo: 'e' }, autostart: false });
+  const removals = new DomainRemovals({ knowledge: () => scene.known } as RemovalDependencies);
+  assert.throws(() => removals.forgetDeleted('d').next(), /followed its rename to "e"/);
 });
 
 test('releasing a running domain removes its definition before its ownership record', () => {

@@ -3,24 +3,30 @@
 import { constants } from 'node:fs';
 import type { Snapshot } from '../../../ports/libvirt/daemon.ts';
 import { filesOfSnapshot } from '../../../protocols/libvirt/files.ts';
-import { imagesWithInternalSnapshot } from '../../../protocols/libvirt/snapshots.ts';
-import { DwcpError } from '../../../util/errors.ts';
 import {
-  nullUnlessHung,
-  type OpenFile,
-  pathExists,
-  storage,
-  withFile,
-} from '../../storage/storage.ts';
+  creationTimeMsOf,
+  imagesWithInternalSnapshot,
+} from '../../../protocols/libvirt/snapshots.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
+import { nullUnlessHung, type OpenFile, storage, withFile } from '../../storage/storage.ts';
 
 const QCOW2_HEADER = { magic: 0x514649fb, countAt: 60, tableAt: 64, bytes: 72 } as const;
 /** The fixed part of an entry of the snapshot table. Extra data, an id and a name follow it. */
 const QCOW2_SNAPSHOT = { idBytesAt: 12, nameBytesAt: 14, extraBytesAt: 36, bytes: 40 } as const;
 const SNAPSHOT_TABLE_BYTES_MAX = 1 << 20;
+/** A file server sets a file's time by its own clock. */
+const CLOCK_DIFFERENCE_MAX_MS = 60_000;
 
 export async function checkSnapshotFiles(snapshot: Snapshot): Promise<void> {
-  for (const { file } of filesOfSnapshot(snapshot))
-    if (!(await pathExists(file))) throw mismatchError(`${file} is missing`);
+  const earliestWriteMs = creationTimeMsOf(snapshot) - CLOCK_DIFFERENCE_MAX_MS;
+  for (const { file, role } of filesOfSnapshot(snapshot)) {
+    const stats = await storage.stat(file).catch(nullIfAbsentOrDenied);
+    if (stats === null) throw mismatchError(`${file} is missing`);
+    // An earlier snapshot may have left its memory on this host, under the same path.
+    if (role === 'snapshotMemory' && stats.mtimeMs < earliestWriteMs)
+      throw mismatchError(`${file} is older than the snapshot`);
+  }
   for (const file of imagesWithInternalSnapshot(snapshot)) {
     const names = await withFile(file, constants.O_RDONLY, readSnapshotNames).catch(nullUnlessHung);
     // NFS may let QEMU's user read an image, and not root.

@@ -225,7 +225,12 @@ export class AdoptDomain extends Procedure<Phase, void> {
         ? this.#historyRevision
         : previousDomain.spec.currentAt;
     const host = this.knowledge.self;
-    const lacksAutostart = previousDomain?.autostart && !isInstalledHere(this.vm, this.knowledge);
+    const isInstalled = isInstalledHere(this.vm, this.knowledge);
+    const lacksAutostart = previousDomain?.autostart && !isInstalled;
+    const loggedSnapshots = previousDomain?.spec.snapshots;
+    const localSnapshots = snapshots.ok ? snapshots.value : loggedSnapshots;
+    // A domain that was defined by hand after its home died has yet to get the log's snapshots.
+    const lacksSnapshots = !isInstalled && !localSnapshots && loggedSnapshots !== undefined;
     return {
       spec: {
         kind: 'libvirt',
@@ -237,8 +242,8 @@ export class AdoptDomain extends Procedure<Phase, void> {
         isSaved,
         firmwareState,
         currentAt,
-        snapshots: snapshots.ok ? snapshots.value : previousDomain?.spec.snapshots,
-        isInstalled: true,
+        snapshots: lacksSnapshots ? loggedSnapshots : localSnapshots,
+        isInstalled: lacksSnapshots ? undefined : true,
       },
       autostart: options.autostart ?? (autostart || lacksAutostart === true),
     };
