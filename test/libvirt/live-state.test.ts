@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { after, test } from 'node:test';
 import { requireNvramUnchanged } from '../../src/hypervisors/libvirt/disks/nvram.ts';
 import { LeftState } from '../../src/hypervisors/libvirt/real/left-state.ts';
@@ -33,9 +33,13 @@ const versionOf = (file: string) =>
   toPromise<StateVersion | null>((done) => state.versionOf(file, done));
 
 /** Host a has the variables at `source`, and the domain names `target` on host b. */
-async function migrate(source: string, target: string, meanwhile = (): void => {}): Promise<void> {
+async function migrate(
+  source: string,
+  target: string,
+  { meanwhile = (): void => {}, declaredShared = [] as string[] } = {},
+): Promise<void> {
   write('a/etc/libvirt/qemu/efi.xml', xmlOf('efi', source));
-  const launch = { nvram: await versionOf(source), declaredShared: [] };
+  const launch = { nvram: await versionOf(source), declaredShared };
   meanwhile();
   const readNvram = (_: string, done: Completion<Uint8Array>): void =>
     completeFromPromise(() => packNvram(socketOf('a'), 'efi', source), done);
@@ -64,10 +68,21 @@ test("the UEFI variables never take the path of another domain's, even before it
   assert.equal(read(target), 'old');
 });
 
+test("another spelling of the path, or a claim that it is shared, does not reach another domain's variables", async () => {
+  const [source, target] = [write('a/spelled.fd', 'new'), write('b/nvram/spelled.fd', 'old')];
+  write('b/etc/libvirt/qemu/other.xml', xmlOf('other', target));
+  fs.symlinkSync('nvram', join(root, 'b/link'));
+  for (const path of ['b/nvram//spelled.fd', 'b/nvram/./spelled.fd', 'b/link/spelled.fd'])
+    await assert.rejects(migrate(source, `${root}/${path}`), /"other" uses that path too/);
+  await migrate(source, target, { declaredShared: ['/'] });
+  await migrate(source, relative(process.cwd(), target));
+  assert.equal(read(target), 'old');
+});
+
 test('a file that both hosts see is never replaced under the running VM', async () => {
   const file = write('shared.fd', 'before');
   const { ino } = fs.statSync(file);
-  await migrate(file, file, () => void write('shared.fd', 'after'));
+  await migrate(file, file, { meanwhile: () => void write('shared.fd', 'after') });
   assert.deepEqual([fs.statSync(file).ino, read(file)], [ino, 'after']);
 });
 

@@ -91,6 +91,7 @@ test("domain XML that would give access to the host's programs, files or service
     `<os><kernel>${SECRET}</kernel></os>`,
     `<os><kernel>${images}/<boot/>..</kernel></os>`,
     `<os><nvram>/usr/share/a</nvram></os>`,
+    `<os><nvram><source pool='a' volume='b'/></nvram></os>`,
     `<os><loader type='pflash'>/usr/share/a</loader></os>`,
     `<sysinfo type='fwcfg'><entry name='a' file='secret'/></sysinfo>`,
     '<constructor/>',

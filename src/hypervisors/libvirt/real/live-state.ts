@@ -3,6 +3,7 @@
  * variables only once the VM runs. So the destination fetches their file before it starts QEMU.
  */
 
+import { isAbsolute } from 'node:path';
 import { promisify } from 'node:util';
 import { deflate, inflate } from 'node:zlib';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
@@ -99,13 +100,17 @@ async function receiveNvram(
   await left.note(vm, async () => [file]);
 }
 
-/** Null if this host sees the source's own file, or has an equal one. */
+/**
+ * Null if this host sees the source's own file, or has an equal one. Also for a path that the source
+ * declares shared, because `admit` does not look for other users of that.
+ */
 async function nvramToReplace(
   domain: XmlElement,
-  { nvram, sharedNvram }: DomainLaunch,
+  { nvram, sharedNvram, declaredShared }: DomainLaunch,
 ): Promise<string | null> {
   const file = nvramOf(domain);
   if (file === null || nvram === undefined || sharedNvram !== undefined) return null;
+  if (!isAbsolute(file) || isDeclaredShared(file, declaredShared)) return null;
   const own = await versionOf(file);
   return own?.identity === nvram.identity || own?.digest === nvram.digest ? null : file;
 }

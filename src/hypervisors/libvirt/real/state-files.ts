@@ -1,6 +1,6 @@
 /** Finds, guards and replaces UEFI variables and TPM state, for live and stopped migrations alike. */
 
-import { dirname } from 'node:path';
+import { dirname, normalize } from 'node:path';
 import type { NamedVmFile } from '../../../ports/stopped-vm.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { DomainFile, LoggedVolumes, UsedVolume } from '../../../ports/volumes.ts';
@@ -11,7 +11,7 @@ import { shell } from '../../../util/shell.ts';
 import { runStepsWithoutClock } from '../../../util/steps.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
-import { imageStatusOf, inspectImage } from '../../storage/image-files.ts';
+import { fileIdentityOf, inspectImage } from '../../storage/image-files.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
 import { findMissingState, STATE_BYTES_MAX, stateFilePathsOf } from './firmware-state.ts';
 
@@ -52,14 +52,21 @@ export async function refuseStateOfOtherVms(
   logged: LoggedVolumes | undefined,
 ): Promise<void> {
   const users: Pick<DomainFile, 'vm' | 'file'>[] = domainFiles.filter(({ vm }) => vm !== state.vm);
-  if (logged !== undefined && (await imageStatusOf(state.file)) !== null) {
+  const identity = await fileIdentityOf(state.file);
+  if (logged !== undefined && identity !== null) {
     const volumes = await toPromise<readonly UsedVolume[]>((done) =>
       runStepsWithoutClock(logged.volumesOfOtherVms(), done),
     );
     users.push(...volumes.filter((each) => each.isIdentifiedByLocalPath));
   }
-  const user = users.find(({ file }) => stateFilePathsOf(file).includes(state.file));
-  if (user !== undefined) throw stateRefusal(state, `"${user.vm}" uses that path too`);
+  // A file on storage that fails is another file than this one, which has just answered.
+  const isThisFile = async (path: string): Promise<boolean> =>
+    normalize(path) === normalize(state.file) ||
+    (identity !== null && (await fileIdentityOf(path, () => null)) === identity);
+  for (const { vm, file } of users) {
+    for (const path of stateFilePathsOf(file))
+      if (await isThisFile(path)) throw stateRefusal(state, `"${vm}" uses that path too`);
+  }
 }
 
 /** Rejects if the path leads to anything but idle state. Returns whether there is any. */

@@ -79,6 +79,8 @@ export const DOMAIN_SECTIONS: Readonly<Record<string, SectionSchema>> = {
       'nvram@type': /^file$/,
       nvram: 'nvram',
       'source@file': 'nvram',
+      // A volume's name would pass for a relative path.
+      'source@pool': /^$/,
       kernel: 'image',
       initrd: 'image',
       dtb: 'image',
