@@ -1,5 +1,6 @@
 /** Which files a former host lists as a VM's leftovers and deletes, on real files. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,6 +8,7 @@ import { after, test } from 'node:test';
 import { HostLeftovers, type LeftoverDependencies } from '../../src/actors/volumes/leftovers.ts';
 import type { FileRequest } from '../../src/actors/volumes/requests.ts';
 import { answerVolumeRequest } from '../../src/actors/volumes/volumes.ts';
+import { realFileContents } from '../../src/hypervisors/libvirt/real/file-contents.ts';
 import { LeftState } from '../../src/hypervisors/libvirt/real/left-state.ts';
 import { realLeftoverStore } from '../../src/hypervisors/stopped/real/leftovers.ts';
 import { writeRecords } from '../../src/hypervisors/vmm/disks/image-changes.ts';
@@ -38,16 +40,26 @@ async function formerHost() {
   );
   await new LeftState(images.records).note('db', async () => [nvram]);
   const scene = {
-    history: { lastOwner: 'b', images: [] as object[] },
+    history: { lastOwner: 'b', images: [{ file: '/b/db.raw', host: 'b' }] },
     ownership: null as object | null,
     domains: [] as DomainFile[],
     isPeerUp: true,
     isStorageShared: false,
+    /** The files that b has a copy of its own of. */
+    peerFiles: ['/b/db.raw', nvram],
+    peerDomains: [] as DomainFile[],
   };
+  const peerCopy = join(dataDir, 'on-b');
+  fs.writeFileSync(peerCopy, 'data');
   const peer: VolumeInspector = {
     ...real,
     machine: 'b',
-    find: (file, done) => (scene.isStorageShared ? real.find(file, done) : done(succeeded(null))),
+    contents: realFileContents(undefined),
+    domainFiles: (done) => done(succeeded(scene.peerDomains)),
+    find(file, done) {
+      if (scene.isStorageShared && fs.existsSync(file)) return real.find(file, done);
+      return scene.peerFiles.includes(file) ? real.find(peerCopy, done) : done(succeeded(null));
+    },
   };
   // biome-ignore lint/correctness/useYield: it has nothing to wait for
   function* volumesOfOtherVms() {
@@ -113,4 +125,20 @@ test("nothing is deleted while the VM's host is unreachable, nor state that it s
   assert.deepEqual(existing(), [disk, nvram]);
   Object.assign(scene, { isPeerUp: true, isStorageShared: true });
   assert.deepEqual(await remove(), ['', 'b sees the same file']);
+});
+
+test("nothing is deleted if the VM's host has lost its own copy", async () => {
+  const { scene, disk, nvram, remove, existing } = await formerHost();
+  scene.peerFiles = [];
+  for (const why of await remove()) assert.match(why, /only copy, because b cannot find/);
+  assert.deepEqual(existing(), [disk, nvram]);
+});
+
+test("a disk that only the header of another host's overlay names is not deleted", async () => {
+  const { scene, disk, remove } = await formerHost();
+  const overlay = `${disk}.qcow2`;
+  execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', '-F', 'raw', '-b', disk, overlay]);
+  scene.isStorageShared = true;
+  scene.peerDomains = [{ vm: 'clone', file: overlay, role: 'disk', format: 'qcow2' }];
+  assert.equal((await remove())[0], '"clone" uses it on b');
 });

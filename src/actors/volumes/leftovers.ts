@@ -3,10 +3,11 @@
  * elsewhere, and is deleted only if no host turns out to use it.
  */
 
+import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { LEFTOVERS_MAX, type LeftoverFile, type LeftoverStore } from '../../ports/leftovers.ts';
 import type { UsedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { overlaps } from '../../protocols/volumes/identity.ts';
+import { mayBeUsedVolume, overlaps } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import type { VolumeRegistry } from './registry.ts';
@@ -57,6 +58,7 @@ export class HostLeftovers {
       const keptBecause =
         leftover.keptBecause ||
         (yield* this.#objectionOfLog(leftover)) ||
+        (yield* this.#objectionOfLastHost(leftover)) ||
         (yield* this.#objectionOfPeers(leftover)) ||
         (yield* call<string>((done) => store.delete(leftover, mayDelete, done)));
       results.push({ ...leftover, keptBecause });
@@ -78,23 +80,42 @@ export class HostLeftovers {
     return images.some((image) => image.file === file && (image.host ?? self) === self);
   }
 
+  /** It also knows the VMs of hosts that are down. */
   *#objectionOfLog({ vm, file }: LeftoverFile): Steps<string> {
-    const used: readonly UsedVolume[] = yield* this.#dependencies.registry
-      .loggedVolumesFor(vm)
-      .volumesOfOtherVms();
-    const user = used.find((each) => each.file === file && each.isIdentifiedByLocalPath);
-    return user === undefined ? '' : `"${user.vm}" has that path too`;
+    const { host, registry } = this.#dependencies;
+    const used: readonly UsedVolume[] = yield* registry.loggedVolumesFor(vm).volumesOfOtherVms();
+    const found = yield* findVolume(host, file);
+    const user = used.find(
+      (each) =>
+        (each.file === file && each.isIdentifiedByLocalPath) ||
+        (found !== null && each.identity !== null && mayBeUsedVolume(found, each.identity, true)),
+    );
+    return user === undefined ? '' : `"${user.vm}" uses it too`;
+  }
+
+  /** The VM's last host may have lost its copy since. */
+  *#objectionOfLastHost({ vm, file, kind }: LeftoverFile): Steps<string> {
+    const { machine, registry, ask } = this.#dependencies;
+    const history = machine().histories.get(vm);
+    if (!history || !registry.vmExists(vm)) return '';
+    const { lastOwner, images } = history;
+    const keepsPath = kind === 'state' || images.length === 0;
+    for (const successor of keepsPath ? [file] : images.map((image) => image.file)) {
+      const answers = yield* ask([lastOwner], { type: 'identifyTarget', file: successor });
+      const found = answers.get(lastOwner);
+      if (found?.ok && found.value !== null) continue;
+      const why = found === undefined ? 'is unreachable' : `cannot find ${successor}`;
+      return `it may be the only copy, because ${lastOwner} ${why}`;
+    }
+    return '';
   }
 
   /** Storage may be shared without anybody having declared it. */
-  *#objectionOfPeers({ vm, file, kind }: LeftoverFile): Steps<string> {
-    const { host, machine, registry, peers, ask } = this.#dependencies;
+  *#objectionOfPeers({ file, kind }: LeftoverFile): Steps<string> {
+    const { host, peers, ask } = this.#dependencies;
     const target = yield* identifyTarget(host, file);
     if (target === null) return '';
     const users = yield* ask(peers(), { type: 'findTargetUser', target, except: '' });
-    const lastHost = machine().histories.get(vm)?.lastOwner;
-    if (registry.vmExists(vm) && lastHost !== undefined && !users.has(lastHost))
-      return `it may be the only copy, because ${lastHost} is unreachable`;
     for (const [peer, user] of users) {
       if (!user.ok || user.value?.isUnreadable) return `${peer} cannot tell whether it uses it`;
       if (user.value !== null) return `"${user.value.vm}" uses it on ${peer}`;

@@ -4,12 +4,12 @@
  */
 import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
-import type { FoundVolume, VolumeInspector } from '../../ports/volumes.ts';
+import type { DomainFile, FoundVolume, VolumeInspector } from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
 import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
-import { call, type Steps, tryCall } from '../../util/steps.ts';
+import { call, type Steps, trySteps } from '../../util/steps.ts';
 import type { TargetUser, TargetVolume, VolumeAnswerTo, VolumeRequest } from './requests.ts';
 
 /** Returns each host's answer, without the hosts that are down. */
@@ -29,18 +29,35 @@ export function* findTargetUser(
   except: string,
 ): Steps<TargetUser | null> {
   let vmWithUnreadableDisk: TargetUser | null = null;
-  for (const { vm, file } of host.domainFiles ? yield* call(host.domainFiles) : []) {
+  for (const domainFile of host.domainFiles ? yield* call(host.domainFiles) : []) {
+    const { vm, file } = domainFile;
     if (vm === except) continue;
-    const user = { vm, file };
     // One domain's failing storage must not hide the others.
-    const lookup = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
-    if (!lookup.ok) vmWithUnreadableDisk ??= { ...user, isUnreadable: true };
-    const found = lookup.ok ? lookup.value : null;
-    if (found === null) continue;
-    const isSameLocalVolume = target.machine === host.machine && target.localId === found.localId;
-    if (isSameLocalVolume || overlaps(found.identity, target.identity)) return user;
+    const match = yield* trySteps(findInChain(host, domainFile, target));
+    if (!match.ok) vmWithUnreadableDisk ??= { vm, file, isUnreadable: true };
+    else if (match.value !== null) return { vm, file: match.value };
   }
   return vmWithUnreadableDisk;
+}
+
+/** A stopped domain's XML need not name the backing files, which only its images' headers have. */
+function* findInChain(
+  host: VolumeInspector,
+  { file, format }: DomainFile,
+  target: TargetVolume,
+): Steps<string | null> {
+  const { contents } = host;
+  const backingFiles =
+    contents && format !== 'raw'
+      ? yield* call<readonly string[]>((done) => contents.backingFilesOf(file, done))
+      : [];
+  for (const each of [file, ...backingFiles]) {
+    const found = yield* call<FoundVolume | null>((done) => host.find(each, done));
+    if (found === null) continue;
+    const isSameLocalVolume = target.machine === host.machine && target.localId === found.localId;
+    if (isSameLocalVolume || overlaps(found.identity, target.identity)) return each;
+  }
+  return null;
 }
 
 export function* refuseTargetVolumesInUse(
