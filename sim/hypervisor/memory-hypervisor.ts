@@ -62,8 +62,8 @@ export class MemoryHypervisorModel implements Hypervisor {
     this.#guests.markManaged(reference);
   }
 
-  mayHaveMigratedAway(): boolean {
-    return false;
+  exitCauseOf(): 'unknown' {
+    return 'unknown';
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

@@ -54,11 +54,14 @@ export interface Hypervisor {
    * is lost. Never throws.
    */
   markManaged(reference: GuestReference): void;
-  /**
-   * Whether a process that has exited may have been migrated by another program, so that its VM
-   * runs on outside the cluster. Never throws.
-   */
-  mayHaveMigratedAway(reference: GuestReference): boolean;
+  /** What the hypervisor has recorded about a process that has exited. Never throws. */
+  exitCauseOf(reference: GuestReference): ExitCause;
   /** Kills the processes of unfinished starts and migrations, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
+
+/**
+ * - `migrated`: another program may have migrated the VM, so that it runs on outside the cluster.
+ * - `shutDown`: its guest powered off, or somebody ended it through its hypervisor.
+ */
+export type ExitCause = 'migrated' | 'shutDown' | 'unknown';

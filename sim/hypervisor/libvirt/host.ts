@@ -92,7 +92,10 @@ export class LibvirtMachine {
         this.#qemus.set(qemu.pid, qemu);
         return { pid: qemu.pid, startTicks: qemu.instance };
       },
-      hasMigrated: (name) => daemon.migratedDomains.has(name),
+      exitCauseOf(name) {
+        if (daemon.migratedDomains.has(name)) return 'migrated';
+        return daemon.domain(name)?.state.hasCrashed === false ? 'shutDown' : 'unknown';
+      },
       keepDefinition: (_id, xml, done) =>
         guests.answer(done, () => succeeded(void this.keptDefinitions.add(xml))),
       keeperProcessLabel: (name) => name,

@@ -1,6 +1,7 @@
 /** Loads what a node has stored: its VMs and migrations, its peers and its cluster's log. */
 
 import type { HostJournal } from '../../protocols/events/journal.ts';
+import { hasHostRestarted } from '../../protocols/events/presence.ts';
 import { succeeded } from '../../util/errors.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { mayHaveUnrecordedStops, upgradeDataDirectory } from '../compat/data-directory.ts';
@@ -33,8 +34,11 @@ export function* loadNodeState(
   const voters = configuredInitialVoters(options);
   const { id } = options;
   const { bootId } = dependencies.vms;
-  const endReports = bootId === undefined ? null : new VmEndReports(id, bootId, storage);
   yield* call((done) => upgradeDataDirectory(storage, options.dataDir, done));
+  const journal = yield* readJournal(storage);
+  const hasHostStayedUp = journal !== null && !hasHostRestarted(journal, bootId ?? '');
+  const endReports =
+    bootId === undefined ? null : new VmEndReports(id, bootId, storage, hasHostStayedUp);
   if (endReports !== null) yield* call((done) => endReports.read(() => done(succeeded(null))));
   const recovery = yield* call<RecoveredNodeState>((done) =>
     recover(storage, hypervisors, done, endReports ?? undefined),
@@ -55,6 +59,5 @@ export function* loadNodeState(
   const group = yield* openGroup({ ...dependencies, host: id }, voters, engine);
   const { bootCount, cluster } = group.boot;
   if (mayHaveUnrecordedStops(bootCount, cluster.history)) endReports?.markAllEndsUnexplained();
-  const journal = yield* readJournal(storage);
   return { recovery, group, peers, endReports, journal };
 }

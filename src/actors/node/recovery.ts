@@ -178,7 +178,8 @@ class StartupVmRecovery {
       this.#endReports?.addStopWithoutProcess(name, epoch);
       return yield* this.#removeRecord(`guest/${name}`);
     }
-    this.#endReports?.add(name, epoch, 'hostDown');
+    const cause = this.#hypervisors.get(reference.kind)?.exitCauseOf(reference);
+    this.#endReports?.addUnwatched(name, epoch, isFrozen ? 'unknown' : cause);
     const offRecord = { epoch, isEnded: true };
     if (epoch >= (this.#offRecords.get(name)?.epoch ?? 0)) this.#offRecords.set(name, offRecord);
     yield* call((done) =>

@@ -64,7 +64,7 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
       // A full disk must not stop the VM. The next agent or VM tries again.
       used.recordMountsOf(nullOnError(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
     },
-    mayHaveMigratedAway: (reference) => hypervisor.mayHaveMigratedAway(reference),
+    exitCauseOf: (reference) => hypervisor.exitCauseOf(reference),
     removeOrphans: (keep, done) => hypervisor.removeOrphans(keep, done),
     prepareIncoming: (options, done) =>
       check(options.description, (mountCheck) =>

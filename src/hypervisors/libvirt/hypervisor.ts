@@ -1,6 +1,7 @@
 /** Implements the `Hypervisor` interface for libvirt's domains, on a real or a simulated host. */
 
 import type {
+  ExitCause,
   Guest,
   GuestDescription,
   GuestReference,
@@ -96,9 +97,9 @@ export class LibvirtHypervisor implements Hypervisor {
   /** Only its record makes a domain an orphan, so a lost record endangers none. */
   markManaged(): void {}
 
-  mayHaveMigratedAway({ name }: GuestReference): boolean {
-    const hasMigrated = attempt(() => this.#host.hasMigrated(name));
-    return !hasMigrated.ok || hasMigrated.value;
+  exitCauseOf({ name }: GuestReference): ExitCause {
+    const cause = attempt(() => this.#host.exitCauseOf(name));
+    return cause.ok ? cause.value : 'migrated';
   }
 
   prepareIncoming(options: IncomingOptions<DomainLaunch>, done: Completion<IncomingGuest>): void {

@@ -103,8 +103,8 @@ class MemoryHypervisor implements Hypervisor {
     if (file !== null && !file.isProtected) recordGuest(socketPath, { ...file, isProtected: true });
   }
 
-  mayHaveMigratedAway(): boolean {
-    return false;
+  exitCauseOf(): 'unknown' {
+    return 'unknown';
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

@@ -67,8 +67,8 @@ export class StoppedHypervisor implements Hypervisor {
 
   markManaged(): void {}
 
-  mayHaveMigratedAway(): boolean {
-    return false;
+  exitCauseOf(): 'unknown' {
+    return 'unknown';
   }
 
   removeOrphans(_: ReadonlySet<string>, done: Completion<readonly string[]>): void {

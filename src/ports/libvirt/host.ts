@@ -3,7 +3,7 @@
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { DomainHook } from '../domains.ts';
-import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
+import type { ExitCause, GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { HandoverStorageControl } from '../storage-handover.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
@@ -62,8 +62,8 @@ export interface LibvirtDriverHost {
    * `uuid`, any domain of that name counts.
    */
   findQemu(name: string, uuid?: string): ProcessId | null;
-  /** Whether libvirt ended the domain's last QEMU because it had migrated. Throws if it cannot tell. */
-  hasMigrated(name: string): boolean;
+  /** Why the domain's last QEMU ended. Throws if libvirt's record of that cannot be read. */
+  exitCauseOf(name: string): ExitCause;
   /** Durably stores a definition that is about to be dropped, and tells the operator where. */
   keepDefinition(id: DomainId, xml: string, done: Completion<void>): void;
   /**

@@ -4,7 +4,7 @@
 export const RUN_ENDINGS = [
   /** A failover took the VM from its fenced host. The epoch is the one in which it is to start. */
   'fenced',
-  /** It ended with its host, or while no agent watched it. */
+  /** It ended with its host, or for an unknown reason while no agent watched it. */
   'hostDown',
   /** Its hypervisor has not said whether it shut down or crashed. */
   'unexplained',

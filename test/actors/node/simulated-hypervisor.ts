@@ -100,8 +100,8 @@ export class SimulatedHypervisor implements Hypervisor {
 
   markManaged(): void {}
 
-  mayHaveMigratedAway(): boolean {
-    return false;
+  exitCauseOf(): 'unknown' {
+    return 'unknown';
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

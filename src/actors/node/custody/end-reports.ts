@@ -4,6 +4,7 @@
  */
 
 import type { EventNote } from '../../../ports/events.ts';
+import type { ExitCause } from '../../../ports/hypervisor.ts';
 import {
   type RunEnd,
   type RunEnding,
@@ -32,11 +33,14 @@ export class VmEndReports {
   /** Their reports wait until the hypervisor has told a crash from a shutdown. */
   readonly vmsBeingExplained: Set<string> = new Set();
   readonly bootId: string;
+  /** The host has certainly stayed up since the agent before this one ran. */
+  readonly #hasHostStayedUp: boolean;
   readonly #host: string;
   readonly #storage: Storage;
   readonly #unloggedEndByVm = new Map<string, EndReport>();
 
-  constructor(host: string, bootId: string, storage: Storage) {
+  constructor(host: string, bootId: string, storage: Storage, hasHostStayedUp = false) {
+    this.#hasHostStayedUp = hasHostStayedUp;
     this.#host = host;
     this.bootId = bootId;
     this.#storage = storage;
@@ -87,6 +91,11 @@ export class VmEndReports {
       pendingEnd?.epoch === epoch && pendingEnd.ending === ending && pendingEnd.bootId === bootId;
     if (isSameEnd && reason && reason !== pendingEnd.event?.reason) this.#replace(vm, end, done);
     else this.#store(vm, end, done);
+  }
+
+  /** For a VM that ended while no agent ran. A host's own shutdown shuts its VMs down too. */
+  addUnwatched(vm: string, epoch: number, cause: ExitCause | undefined): void {
+    this.add(vm, epoch, cause === 'shutDown' && this.#hasHostStayedUp ? 'shutDown' : 'hostDown');
   }
 
   /** The VM is off already, or runs on outside dwcp. Either way, the cluster must not restart it. */

@@ -12,7 +12,7 @@ export function migratedAwayFault(
   hypervisors: ReadonlyMap<MigratedKind, Hypervisor>,
   reference: GuestReference,
 ): DwcpError | null {
-  if (!hypervisors.get(reference.kind)?.mayHaveMigratedAway(reference)) return null;
+  if (hypervisors.get(reference.kind)?.exitCauseOf(reference) !== 'migrated') return null;
   const what = `"${reference.name}" may run outside the cluster: it seems to have been migrated without dwcp`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `No host will start it. Once it runs nowhere else: ${shell`dwcp vm stop ${reference.name} --already-off`}`,

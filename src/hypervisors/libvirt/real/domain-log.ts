@@ -3,16 +3,19 @@
  * a migration's source. Unlike the domain's state, the log outlasts an undefine and a reboot.
  */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import type { ExitCause } from '../../../ports/hypervisor.ts';
 import { readOrNull } from '../../storage/failed-reads.ts';
 import { libvirtRootOf } from './installation.ts';
 
 const TAIL_BYTES = 64 << 10;
 
-/** Implements `LibvirtDriverHost.hasMigrated`. */
-export function hasMigrated(socket: string, name: string): boolean {
+/** Implements `LibvirtDriverHost.exitCauseOf`. */
+export function exitCauseOf(socket: string, name: string): ExitCause {
   const path = `${libvirtRootOf(socket)}/var/log/libvirt/qemu/${name}.log`;
   const lastRun = (readOrNull(() => readTail(path)) ?? '').split(': starting up libvirt').at(-1);
-  return lastRun?.includes(': shutting down, reason=migrated\n') === true;
+  const hasReason = (reason: string) => lastRun?.includes(`: shutting down, reason=${reason}\n`);
+  if (hasReason('migrated')) return 'migrated';
+  return hasReason('shutdown') || hasReason('destroyed') ? 'shutDown' : 'unknown';
 }
 
 function readTail(path: string): string {

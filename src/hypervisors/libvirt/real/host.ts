@@ -24,7 +24,7 @@ import { realDomainDiskHost } from '../disks/real-host.ts';
 import { openDomainRecords } from '../domain-records.ts';
 import { SavedMemoryRecords } from '../saved-memories.ts';
 import { libvirtDaemon } from './daemon.ts';
-import { hasMigrated } from './domain-log.ts';
+import { exitCauseOf } from './domain-log.ts';
 import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { keepDefinition, type WarningLogger } from './keep-aside.ts';
@@ -89,7 +89,7 @@ export function realDomainHost(
     checkXml,
     checkXmlAndFiles: (domain, done) => completeFromPromise(() => checkXmlAndFiles(domain), done),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
-    hasMigrated: (name) => hasMigrated(socket, name),
+    exitCauseOf: (name) => exitCauseOf(socket, name),
     keepDefinition: (id, xml, done) =>
       completeFromPromise(() => keepDefinition(dataDir, id, xml, options.logger), done),
     copyNvramBeside: (nvram, disk, done) =>

@@ -148,8 +148,8 @@ export class QemuHypervisor implements Hypervisor {
     this.#dependencies.launcher.protectFromOrphanKill(reference);
   }
 
-  mayHaveMigratedAway(): boolean {
-    return false;
+  exitCauseOf(): 'unknown' {
+    return 'unknown';
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
