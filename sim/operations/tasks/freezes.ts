@@ -75,6 +75,8 @@ function* unprotectWhileStalled(op: Operator, host: SimHost, { name: vm }: Catal
   op.site.machine(host).hang(STALL_MAX_US);
   op.begin(other, { type: 'protect', vm, isWanted: false }, () => {});
   yield* endStallAtDeadline(op, host);
+  // The old agent would renew the VM before it hears of the change. A new one reads the log first.
+  op.site.machine(host).stopAgent(0);
   yield* op.sleep(2, 4);
   yield* op.run(other, { type: 'protect', vm, isWanted: true });
 }
