@@ -2,7 +2,8 @@
 //
 //   orders COUNT   prints orders, one a line
 //   cache COUNT    stores orders in Redis, and then replaces them at random
-//   rows MIB       fills memory with orders, and then writes 20 bytes at random places
+//   rows MIB [SET] fills memory with orders, and then writes 20 bytes at random places. Each SET
+//                  has other orders
 //   pages MIB      fills memory with random bytes, and then rewrites random pages
 //
 // A load makes as many writes a second as /run/rate says, and never catches up on lost time. At
@@ -195,11 +196,11 @@ class CheckedMemory {
   uint64_t checksum_ = 0;
 };
 
-bool RunRows(size_t size) {
+bool RunRows(size_t size, uint64_t set) {
   CheckedMemory memory(size);
   Random random{0};
   for (size_t at = 0; at < size;) {
-    const std::string row = Order(at);
+    const std::string row = Order((set << 40) + at);
     memory.Write(at, row.data(), std::min(row.size(), size - at));
     at += row.size();
   }
@@ -227,12 +228,12 @@ bool RunPages(size_t size) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (argc != 3) return 2;
+  if (argc != 3 && argc != 4) return 2;
   const std::string load = argv[1];
   const size_t amount = std::stoul(argv[2]);
   if (load == "pages") return RunPages(amount << 20) ? 0 : 1;
   ReadText();
-  if (load == "rows") return RunRows(amount << 20) ? 0 : 1;
+  if (load == "rows") return RunRows(amount << 20, argc == 4 ? std::stoul(argv[3]) : 0) ? 0 : 1;
   if (load == "cache") RunCache(amount);
   for (size_t at = 0; load == "orders" && at < amount; at++) std::cout << Order(at) << '\n';
 }

@@ -1,5 +1,6 @@
-// Builds the disk of a stock Debian 12 guest: `node scripts/guests/debian.mjs server|services` prints
-// JSON {kernel, initrd, disk}, which are in dwcp's cache and must not be written. Needs root.
+// Builds the disk of a stock Debian 12 guest. `node scripts/guests/debian.mjs IMAGE`, with server,
+// services or archive, prints JSON {kernel, initrd, disk}, which are in dwcp's cache and must not be
+// written. Needs root.
 //
 // The guest runs each line from its serial port as a shell command, and answers `done`. What the
 // commands print goes to debian-ticks.cc.
@@ -18,7 +19,22 @@ const PACKAGES = ['systemd-sysv', 'udev', 'postgresql', 'linux-image-cloud-amd64
 const SERVED =
   "CREATE FUNCTION served() RETURNS void LANGUAGE plpgsql AS 'BEGIN RAISE NOTICE ''served''; END'";
 
-// Both take their data from Debian's package records, because generated text compresses far too well.
+const SERVICES = {
+  packages: [...PACKAGES, 'redis-server', 'openjdk-17-jre-headless'],
+  programs: ['debian-ticks', 'debian-load'],
+  files: (records) => ({
+    'srv/titles.txt': [...new Set(records.map(titleOf))].filter(Boolean).join('\n'),
+    'srv/Shop.java': sourceOf('Shop.java'),
+  }),
+  sql: [SERVED],
+  finish: `rm root/etc/systemd/system/multi-user.target.wants/postgresql.service
+chroot root systemctl disable redis-server.service
+mount -t proc proc root/proc
+chroot root java -m jdk.compiler/com.sun.tools.javac.Main /srv/Shop.java
+umount root/proc`,
+};
+
+// All take their data from Debian's package records, because generated text compresses far too well.
 const IMAGES = {
   server: {
     packages: PACKAGES,
@@ -40,19 +56,12 @@ UPDATE catalog SET views = views + 1 WHERE number = :number RETURNING served();
     ],
     finish: 'rm root/srv/catalog.tsv',
   },
-  services: {
-    packages: [...PACKAGES, 'redis-server', 'openjdk-17-jre-headless'],
-    programs: ['debian-ticks', 'debian-load'],
-    files: (records) => ({
-      'srv/titles.txt': [...new Set(records.map(titleOf))].filter(Boolean).join('\n'),
-      'srv/Shop.java': sourceOf('Shop.java'),
-    }),
-    sql: [SERVED],
-    finish: `rm root/etc/systemd/system/multi-user.target.wants/postgresql.service
-chroot root systemctl disable redis-server.service
-mount -t proc proc root/proc
-chroot root java -m jdk.compiler/com.sun.tools.javac.Main /srv/Shop.java
-umount root/proc`,
+  services: SERVICES,
+  // With 1.3 GiB of orders in a file, it can fill 2 GiB of page cache.
+  archive: {
+    ...SERVICES,
+    finish: `${SERVICES.finish}
+chroot root /srv/debian-load orders 2400000 > root/srv/orders.json`,
   },
 };
 
