@@ -32,6 +32,8 @@ export interface LabOptions {
   readonly dwcp?: 'package' | 'checkout' | 'none';
   /** Further Debian packages for every host. */
   readonly packages?: readonly string[];
+  /** Further directories of this machine that every host sees. */
+  readonly mounts?: readonly Mount[];
   /** False leaves it to `startAgents`. */
   readonly agents?: boolean;
   /** Leaves the election timeout as `dwcp init` sets it, although the hosts share a few cores. */
@@ -278,7 +280,8 @@ export class LibvirtCluster {
     const base = await rootFileSystem(release, emulated.length > 0, this.#options.packages);
     for (const path of [SHARED, EXCHANGE]) mkdirSync(path);
     const common = [SHARED, EXCHANGE].map((to): Mount => ({ from: to, to, mode: 'rw' }));
-    const mounts = [...common, ...(dwcp === 'checkout' ? CHECKOUT_MOUNTS : [])];
+    const program = dwcp === 'checkout' ? CHECKOUT_MOUNTS : [];
+    const mounts = [...common, ...program, ...(this.#options.mounts ?? [])];
     const disks = onDisk ? DIRECTORY : workspace.inMemory;
     for (const [index, name] of this.#names.entries()) {
       const [directory, cgroup] = [join(disks, name), join(workspace.cgroup, name)];

@@ -13,6 +13,8 @@ export type NetworkKind = 'switch' | 'loopback' | WanProfile;
 
 export interface Network {
   readonly wan: Wan | null;
+  /** The device that has a host's address, and the one by which its packets arrive. */
+  readonly devices: { readonly routed: string; readonly wire: string };
   /** Hosts are numbered from 1. */
   address(number: number): string;
   /** The command prefix that gives a booting host its network namespace. */
@@ -21,8 +23,13 @@ export interface Network {
   unplug(number: number): void;
   /** Silently drops all packets between two hosts, or delivers them again. */
   setCut(one: number, other: number, isCut: boolean): Promise<void>;
+  /** Limits a host's port on the switch, in each direction. 0 lifts the limit. */
+  limit(number: number, bitsPerSec: number): void;
   stop(): Promise<void>;
 }
+
+/** Timers fire late on a virtual machine, so a smaller token bucket would not reach its rate. */
+const BUCKET = 'burst 1mb latency 20ms';
 
 export async function startNetwork(kind: NetworkKind): Promise<Network> {
   if (kind !== 'switch' && kind !== 'loopback') return acrossWan(await startWan({ profile: kind }));
@@ -55,6 +62,7 @@ function bySwitch(center: number): Wiring {
   const address = (number: number): string => `10.77.0.${number}`;
   const mac = (number: number): string => `02:77:00:00:00:${number.toString(16).padStart(2, '0')}`;
   return {
+    devices: { routed: 'br0', wire: 'eth0' },
     address,
     enter: () => ['unshare', '--net'],
     plug(number, pid) {
@@ -88,17 +96,26 @@ function bySwitch(center: number): Wiring {
       aim(one, other);
       aim(other, one);
     },
+    limit(number, bitsPerSec) {
+      const pid = pids.get(number);
+      if (pid === undefined) throw new Error(`host ${number} is off`);
+      const queue = bitsPerSec > 0 ? `tbf rate ${bitsPerSec}bit ${BUCKET}` : 'noqueue';
+      runBatch('tc', pid, [`qdisc replace dev eth0 root ${queue}`]);
+      runBatch('tc', center, [`qdisc replace dev port${number} root ${queue}`]);
+    },
   };
 }
 
 function byLoopback(center: number): Wiring {
   ip(center, 'link set lo up');
   return {
+    devices: { routed: 'lo', wire: 'lo' },
     address: (number) => `127.0.3.${number}`,
     enter: () => ['nsenter', `--net=/proc/${center}/ns/net`, '--'],
     plug() {},
     unplug() {},
     setCut: () => Promise.reject(new Error('loopback cannot be cut: use the network "switch"')),
+    limit: refuseLimit,
   };
 }
 
@@ -106,6 +123,7 @@ function acrossWan(wan: Wan): Network {
   const side = (number: number): 'a' | 'b' => (number === 2 ? 'b' : 'a');
   return {
     wan,
+    devices: { routed: 'wan', wire: 'wan' },
     address: (number) => wan.addresses[side(number)],
     enter: (number) => wan.enter[side(number)],
     plug() {},
@@ -114,11 +132,20 @@ function acrossWan(wan: Wan): Network {
       if (side(one) === side(other)) throw new Error('only the WAN can be cut');
       await wan.set({ cut });
     },
+    limit: refuseLimit,
     stop: () => wan.stop(),
   };
 }
 
+function refuseLimit(): never {
+  throw new Error('only the ports of the network "switch" can be limited');
+}
+
 function ip(pid: number, ...commands: readonly string[]): void {
-  const args = [`--net=/proc/${pid}/ns/net`, 'ip', '-batch', '-'];
+  runBatch('ip', pid, commands);
+}
+
+function runBatch(program: 'ip' | 'tc', pid: number, commands: readonly string[]): void {
+  const args = [`--net=/proc/${pid}/ns/net`, program, '-batch', '-'];
   execFileSync('nsenter', args, { input: `${commands.join('\n')}\n`, stdio: 'pipe' });
 }
