@@ -1,19 +1,8 @@
 /** Agents as processes, for the benchmarks that migrate VMs between them. */
 import type { AdminClient } from '../src/agent/admin-client.ts';
-import type { DemoCluster, DemoClusterOptions } from '../src/lab/cluster.ts';
+import type { DemoCluster } from '../src/lab/cluster.ts';
 import { assert } from '../src/util/assert.ts';
 import { until } from './until.ts';
-
-/** Runs agent b on the second host, which `enterB` enters, and agents a and c on the first. */
-export function onTwoHosts(
-  addresses: { readonly a: string; readonly b: string },
-  enterB: readonly string[],
-): Pick<DemoClusterOptions, 'hosts' | 'prefix'> {
-  return {
-    hosts: { a: addresses.a, b: addresses.b, c: addresses.a },
-    prefix: (host) => (host === 'b' ? enterB : []),
-  };
-}
 
 export function clientOf({ clients }: DemoCluster, host: string): AdminClient {
   const client = clients.get(host);

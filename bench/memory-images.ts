@@ -10,10 +10,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { freePort } from '../src/lab/free-ports.ts';
 import { prepareLinuxVm } from '../src/lab/linux-guest.ts';
 import { assert } from '../src/util/assert.ts';
-import { LoadProcess } from './headline/key-value/guest.ts';
 import { GuestClient } from './headline/key-value/guest-client.ts';
 import type { LoadPlan } from './headline/key-value/guest-load.ts';
-import { killVm, launchVm, type SavedVm, type VmHandle } from './migration/qemu-vm.ts';
+import { LoadProcess } from './headline/key-value/load-process.ts';
+import { killVm, launchVm, type PlainVm, type VmHandle } from './migration/qemu-vm.ts';
 import { until } from './until.ts';
 
 export type ImageKind = 'idle' | 'key-value server under load' | 'compiler run';
@@ -53,15 +53,13 @@ export async function memoryImage({
   const machine = await prepareLinuxVm('kv', memoryBytes, `dwcp.ip=${INSIDE_ADDRESS}`);
   const port = await freePort();
   const forward = `tcp:127.0.0.1:${port}-${INSIDE_ADDRESS}:${INSIDE_PORT}`;
-  const vm: SavedVm = {
+  const vm: PlainVm = {
     qemu: machine.qemu,
     args: [
       ...machine.args.map((arg) => arg.replace('file:@RUN@/serial', 'file:@SERIAL@')),
       ...['-netdev', `user,id=net0,hostfwd=${forward}`],
       ...['-device', 'virtio-net-pci,netdev=net0,romfile='],
     ],
-    statePath: '',
-    memoryBytes,
   };
   const name = kind.replaceAll(' ', '-');
   mkdirSync(join(directory, name), { recursive: true });

@@ -8,6 +8,10 @@ export function median(samples: readonly number[]): number {
   return medianOrNaN(samples);
 }
 
+export function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
 /** Nearest rank: the smallest sample that at least `share` of all samples do not exceed. */
 export function quantile(samples: readonly number[], share: number): number {
   assert(samples.length > 0 && share > 0 && share <= 1, 'a quantile needs samples and a share');

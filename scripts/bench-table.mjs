@@ -3,7 +3,7 @@
 // script only reports whether they are up to date. Files of `bench NAME --json` or of `bench report
 // --json` as arguments first replace what they have: whole benchmarks, or cases of the headline.
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { circumstances, resultsPage, row } from './bench-page.mjs';
@@ -16,19 +16,18 @@ const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
 /** The label of the row that all ratios refer to. */
 const OURS = 'dwcp';
-/** QEMU without tuning. */
-const DEFAULT_PEER = /^QEMU, one stream(, unfinished)?$/;
-/** One case compares with this instead of a tuning. */
-const ENCRYPTING_PEER = 'QEMU, one stream with TLS';
-const POSTCOPY_PEER = /post-copy/;
 const UNFINISHED = /, unfinished$/;
 /** The README's cases, from the slowest link to the fastest, so that it also shows where dwcp loses. */
 const README_CASES = {
   'busy-database': 'a busy database',
   'whole-vm': 'a Debian server, with its disk copied',
-  server: 'a Debian server, whose page cache dwcp finds on the shared disk',
-  'server-no-disk': 'the same, if dwcp finds none of it there',
-  'real-guest': 'a key-value server',
+  wan: 'a server with its disk',
+  'server-no-disk': 'a Debian server, none of whose memory dwcp finds on the shared disk',
+  lan: 'a server of 4 GiB, whose page cache dwcp finds on the shared disk',
+  evacuation: 'four servers from one template',
+  'busy-cache-gigabit': 'a busy Redis',
+  small: 'a small Linux',
+  drain: 'six tiny domains',
   'private-ram': 'mostly random memory',
 };
 
@@ -45,80 +44,82 @@ function figure(value) {
 }
 
 function readmeTable({ commit, machine, results }) {
-  const rows = Object.entries(README_CASES).map(([name, vm]) => {
-    const result = results.find((each) => each.case.startsWith(`${name}: `));
-    if (result === undefined) throw new Error(`${SAVED} lacks the README's case ${name}`);
-    return readmeRow(vm, result);
-  });
+  const rows = Object.entries(README_CASES).flatMap(([name, vm]) =>
+    results.filter((result) => nameOf(result) === name).map((result) => readmeRow(vm, result)),
+  );
   return [
-    "| VM | link | dwcp | QEMU's default | QEMU's best tuning |",
+    '| VM | link | dwcp | `virsh migrate` | its best tuning |',
     '|---|---|--:|--:|--:|',
     ...rows,
     '',
-    `Medians of ${results[0].ours.samples.length} runs. ${circumstances(machine, commit)}`,
+    `The command's wall time, as a median. QEMU ${qemuVersions(results)}, ${circumstances(machine, commit)}`,
   ].join('\n');
 }
 
+/** The first peer is QEMU's default, and the second its best tuning. */
 function readmeRow(vm, { case: title, ours, peers }) {
-  const { byDefault, tuned } = peersByKind(peers);
-  const sides = [{ ...ours, name: OURS }, byDefault, tuned];
+  const sides = [{ ...ours, name: OURS }, ...peers.slice(0, 2)];
   const finished = sides.filter((side) => !UNFINISHED.test(side.name));
   const fastestMs = Math.min(...finished.map(({ median }) => median));
   const cell = ({ name, median }) => {
     const time = `${figure(median / 1000)} s`;
     if (UNFINISHED.test(name)) return `not done after ${time}`;
-    if (name === ENCRYPTING_PEER) return `not tuned; the default with TLS takes ${time}`;
     return median === fastestMs ? `**${time}**` : time;
   };
-  const [link] = /\d+ [MG]bit\/s|loopback/.exec(title);
+  const [, link] = /; ([^(]*[^( ])/.exec(title);
   return row([vm, link, ...sides.map(cell)]);
 }
 
-function peersByKind(peers) {
-  const byDefault = peers.find((peer) => DEFAULT_PEER.test(peer.name));
-  const postcopy = peers.find((peer) => POSTCOPY_PEER.test(peer.name));
-  const tuned = peers.find((peer) => peer !== byDefault && peer !== postcopy);
-  return { byDefault, postcopy, tuned };
+function nameOf(result) {
+  return result.case.split(':')[0];
+}
+
+function qemuVersions(results) {
+  const versions = results.flatMap(({ peers }) => /QEMU ([\d.]+)/.exec(peers[0]?.name)?.[1] ?? []);
+  return [...new Set(versions)].join(' and ');
+}
+
+/** `virsh migrate, multifd, 2 channels (QEMU 10.0.3)` becomes `multifd, 2 channels`. */
+function tuningOf({ name }) {
+  return name.replace(/^virsh migrate, | \(.*\)/g, '');
 }
 
 /** One row for each case, with every target that it missed. */
 function summaryTable(results) {
   return [
-    "| case | work | dwcp, s | QEMU's default, s | post-copy, s | best tuning, s | ratio (target) | downtime ms, dwcp / peer | work lost s, dwcp / peer | missed |",
-    '|---|---|--:|--:|--:|---|---|--:|--:|---|',
+    '| case | work | dwcp, s | default, s | best tuning, s | over the default | over the best tuning | downtime, ms | MiB | processor, s | missed |',
+    '|---|---|--:|--:|---|--:|--:|--:|--:|--:|---|',
     ...results.map(summaryRow),
   ];
 }
 
 function summaryRow({ case: title, ours, peers, targets, details }) {
   const [name, work] = title.split(/: (.*)/);
+  const [byDefault, tuned] = peers;
+  const bound = (side, word) => (UNFINISHED.test(side.name) ? `${word} ` : '');
   const seconds = (side) =>
-    side ? `${UNFINISHED.test(side.name) ? 'over ' : ''}${(side.median / 1000).toFixed(2)}` : '';
-  const [first] = peers;
-  const { byDefault, postcopy, tuned } = peersByKind(peers);
-  const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what)));
-  const tuning = first?.name === ENCRYPTING_PEER ? 'the default with TLS' : 'the best tuning';
-  const against = first === byDefault ? 'the default' : tuning;
-  const pair = (what, format) => {
+    side ? `${bound(side, 'over')}${(side.median / 1000).toFixed(2)}` : '';
+  const ratio = (side) => (side ? `${bound(side, 'under')}${side.ratio.median.toFixed(2)}` : '');
+  const ofEachSide = (what, unit) => {
     const detail = details.find((each) => each.case === `${name}: ${what}`);
-    const sides = detail ? [detail.ours, ...detail.peers.slice(0, 1)] : [];
-    return sides.map(({ median }) => format(median)).join(' / ');
+    if (detail === undefined) return '';
+    const theirs = peers
+      .slice(0, 2)
+      .map((peer) => detail.peers.find((of) => of.name === peer.name));
+    return [detail.ours, ...theirs].map((of) => (of ? figure(of.median / unit) : '-')).join(' / ');
   };
+  const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => what));
   return row([
     `\`${name}\`${ours.samples.length === 1 ? ', once' : ''}`,
     work,
-    ...[ours, byDefault, postcopy].map(seconds),
-    tuned ? `${seconds(tuned)} (${tuned.name.replace(/^QEMU,? /, '')})` : '',
-    first ? `${first.ratio.median.toFixed(2)} of ${against} (${targets[0].target})` : '',
-    pair('downtime', (ms) => ms.toFixed(0)),
-    pair('work lost', (ms) => (ms / 1000).toFixed(1)),
+    ...[ours, byDefault].map(seconds),
+    tuned ? `${seconds(tuned)} (${tuningOf(tuned)})` : '',
+    ...[byDefault, tuned].map(ratio),
+    ofEachSide('downtime', 1),
+    ofEachSide('bytes', MIB),
+    ofEachSide('processor time', 1000),
     [...missed].join(', '),
   ]);
-}
-
-function kindOf(target) {
-  if (target.startsWith('MiB')) return "the agent's memory";
-  return /^(time|downtime|work lost)/.exec(target)?.[0] ?? target;
 }
 
 function headlineDetails({ commit, machine, results }) {
@@ -131,8 +132,8 @@ function headlineDetails({ commit, machine, results }) {
   return [
     '## Summary',
     '',
-    `Medians of ${results[0].ours.samples.length} runs in turns. ${circumstances(machine, commit)}`,
-    "A ratio is the median of each round's ratio.",
+    `Medians of runs in turns. QEMU ${qemuVersions(results)}, ${circumstances(machine, commit)}`,
+    "A ratio is the median of each round's ratio. Three figures are those of dwcp, the default and the best tuning.",
     '',
     ...summaryTable(results),
     '',
@@ -163,9 +164,9 @@ function figureTable(total) {
     return row([`${label}, ${shown}`, ...sides.map((of) => (of ? spread(of.samples, size) : ''))]);
   };
   return [
-    row(['', OURS, ...total.peers.map(({ name }) => name)]),
+    row(['', OURS, ...total.peers.map(tuningOf)]),
     `|---|${'--:|'.repeat(1 + total.peers.length)}`,
-    line('time until the VM runs', total),
+    line('wall time', total),
     ...total.details
       .filter((each) => !each.details)
       .map((each) => line(each.case.replace(/^.*?: /, ''), each)),
@@ -212,7 +213,7 @@ function documentsIn(path) {
 function mergeHeadline(documents) {
   const cases = new Map(
     documents.flatMap(({ commit, machine, results }) =>
-      results.map((result) => [result.case.split(':')[0], { commit, cpu: machine.cpu, result }]),
+      results.map((result) => [nameOf(result), { commit, cpu: machine.cpu, result }]),
     ),
   );
   const kept = [...cases.values()];
@@ -235,6 +236,8 @@ if (headlines.length > 0) mergeHeadline(headlines);
 // The figures of `size` are explained in size.md, which is written by hand.
 const others = given.filter(({ name }) => name !== 'headline' && name !== 'size');
 if (others.length > 0) mergeOthers(others);
-update('bench/results/headline.md', headlineDetails(read(SAVED)));
 update('bench/results/README.md', resultsPage(read(SAVED_OTHERS)));
-update('README.md', readmeTable(read(SAVED)));
+if (existsSync(SAVED)) {
+  update('bench/results/headline.md', headlineDetails(read(SAVED)));
+  update('README.md', readmeTable(read(SAVED)));
+}

@@ -1,16 +1,16 @@
 /** The order of the headline's migrations, and the search for each peer's best tuning. */
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { MIGRATION_TIMEOUT_MS, type VmMigration } from '../migration/qemu-run.ts';
 import { median } from '../statistics.ts';
+import type { Run } from './stage.ts';
 
 export interface Candidate {
   readonly name: string;
   /** Resolves with null if it was cut off. */
-  readonly migrate: (withinMs: number) => Promise<VmMigration | null>;
+  readonly migrate: (withinMs: number) => Promise<Run | null>;
 }
 
-/** dwcp or a peer in one setting. Only its fastest candidate counts. */
+/** dwcp or a peer. Only its fastest candidate counts. */
 export interface Side {
   readonly key: string;
   readonly candidates: readonly Candidate[];
@@ -23,19 +23,19 @@ export interface SideRuns {
   /** The name of the fastest candidate. */
   readonly name: string;
   /** That candidate's migration in each round. Empty if it was cut off, after `withinMs`. */
-  readonly moves: readonly VmMigration[];
+  readonly runs: readonly Run[];
   readonly withinMs?: number;
   /** The migrations that failed and were repeated. */
   readonly failures: number;
 }
 
 export type RoundEvent = { readonly round: number; readonly key: string; readonly name: string } & (
-  | { readonly move: VmMigration }
+  | { readonly run: Run }
   | { readonly error: string }
 );
 
 interface Runner extends Candidate {
-  readonly moves: VmMigration[];
+  readonly runs: Run[];
 }
 
 interface Race extends Side {
@@ -44,6 +44,7 @@ interface Race extends Side {
 }
 
 const ATTEMPTS_MAX = 3;
+const RUN_MS_MAX = 1_200_000;
 /** A tuning that takes this much longer than another has not lost by chance. */
 const LOSING_MARGIN_MS = 2_000;
 
@@ -59,14 +60,14 @@ export async function runInTurns(
   const races = sides.map(
     (side): Race => ({
       ...side,
-      runners: side.candidates.map((candidate) => ({ ...candidate, moves: [] })),
+      runners: side.candidates.map((candidate) => ({ ...candidate, runs: [] })),
       failures: 0,
     }),
   );
   const repeated = races.filter(({ cutOffBy }) => cutOffBy === undefined);
   for (let round = 1; round <= rounds; round += 1) {
     for (const race of round % 2 === 1 ? repeated : repeated.toReversed()) {
-      await runRound(race, round, MIGRATION_TIMEOUT_MS, onEvent);
+      await runRound(race, round, RUN_MS_MAX, onEvent);
       assert(race.runners.length > 0, `a tuning of ${race.key} finishes`);
     }
   }
@@ -90,18 +91,18 @@ async function runRound(
   const finished: Runner[] = [];
   for (const runner of race.runners) {
     const limitMs = Math.min(withinMs, ...finished.map((each) => timeOf(each) + LOSING_MARGIN_MS));
-    const report = (outcome: { move: VmMigration } | { error: string }): void =>
+    const report = (outcome: { run: Run } | { error: string }): void =>
       onEvent({ round, key: race.key, name: runner.name, ...outcome });
-    const move = await repeatingFailures(
+    const run = await repeatingFailures(
       () => runner.migrate(limitMs),
       (error) => {
         race.failures += 1;
-        report({ error: `failed: ${error.code} ${error.message}` });
+        report({ error: `failed: ${error.message}` });
       },
     );
-    report(move === null ? { error: `cut off after ${Math.round(limitMs)} ms` } : { move });
-    if (move === null) continue;
-    runner.moves.push(move);
+    report(run === null ? { error: `cut off after ${Math.round(limitMs)} ms` } : { run });
+    if (run === null) continue;
+    runner.runs.push(run);
     finished.push(runner);
   }
   finished.sort((one, other) => timeOf(one) - timeOf(other));
@@ -110,14 +111,14 @@ async function runRound(
 
 function resultOf({ key, candidates, runners: [fastest], failures }: Race): SideRuns {
   const name = (fastest ?? candidates[0])?.name ?? key;
-  return { key, name, moves: fastest?.moves ?? [], failures };
+  return { key, name, runs: fastest?.runs ?? [], failures };
 }
 
-function timeOf({ moves }: Pick<SideRuns, 'moves'>): number {
-  return median(moves.map((migration) => migration.runningMs));
+function timeOf({ runs }: Pick<SideRuns, 'runs'>): number {
+  return median(runs.map(({ wallMs }) => wallMs));
 }
 
-/** Damage by dwcp is a failed assertion and no `DwcpError`, so it ends the benchmark. So does giving up. */
+/** Damage by dwcp is a failed assertion and no `DwcpError`, so it ends the benchmark. */
 async function repeatingFailures<T>(
   attempt: () => Promise<T>,
   onFailure: (error: DwcpError) => void,
@@ -127,7 +128,6 @@ async function repeatingFailures<T>(
       return await attempt();
     } catch (error) {
       if (!(error instanceof DwcpError) || count === ATTEMPTS_MAX) throw error;
-      if (error.code === 'ERR_DWCP_NOT_CONVERGING') throw error;
       onFailure(error);
     }
   }

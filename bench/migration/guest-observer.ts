@@ -1,5 +1,4 @@
 /** Watches a guest from outside the hypervisor, so that dwcp and QEMU are judged by the same clock and checks. */
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { until } from '../until.ts';
@@ -32,15 +31,9 @@ const SETTLE_MS = 500;
 /** The guest goes on checking its memory for half a second at the destination. */
 const TICKS_AFTER = 25;
 
-/** Spares a watch its search of the folder, which would take processor time from the migration. */
-function serialFilesIn(serialDirectory: string): () => readonly string[] {
-  const paths = [join(serialDirectory, 'qemu-guests', 'vm', 'serial')];
-  return () => paths;
-}
-
 /** For the guest that counts on its serial port every 20 ms, and checks its own memory. */
-export function tickObserver(serialDirectory: string): GuestObserver {
-  const watch = new TickWatch([], serialFilesIn(serialDirectory));
+export function tickObserver(serialFiles: readonly string[]): GuestObserver {
+  const watch = new TickWatch([], () => serialFiles);
   return {
     before: async () => {
       await watch.ready();

@@ -11,17 +11,15 @@ import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
-import { withPoolGrowthPaused, withWarmMemory } from '../headline/warm-memory.ts';
 import { tickObserver } from '../migration/guest-observer.ts';
-import { ONE_STREAM } from '../migration/qemu-alone.ts';
 import {
-  DOWNTIME_LIMIT_MS,
   migrateWithAgents,
   migrateWithQemu,
   type VmMigration,
   type VmRun,
 } from '../migration/qemu-run.ts';
-import { findQemu, serialDirectoryOf, withOneSerialFile } from '../migration/qemu-vm.ts';
+import { findQemu, serialPath, withOneSerialFile } from '../migration/qemu-vm.ts';
+import { withWarmMemory } from '../migration/warm-memory.ts';
 import { type AgentLoad, Hosts } from './hosts.ts';
 
 export interface SizeLab {
@@ -80,9 +78,7 @@ export function migrateByAgents(
 
 /** With private RAM, because QEMU would allocate all of a shared file. */
 export async function migrateByQemu(lab: SizeLab, ram: Extent): Promise<VmMigration> {
-  const migration = await migrateWithQemu(await runOf(lab, ram, []), ONE_STREAM);
-  assert(migration !== null, "QEMU's migration finishes");
-  return migration;
+  return await migrateWithQemu(await runOf(lab, ram, []));
 }
 
 interface Hooks {
@@ -108,15 +104,13 @@ async function runOf(
   runCount += 1;
   const name = `vm${runCount}`;
   return {
-    vm: { qemu, args, statePath: '', memoryBytes: ram.sizeBytes, isSparse: true },
-    hosts: { addressB: '127.0.0.1', enterB: [] },
+    vm: { qemu, args },
     directory,
     name,
-    maxDowntimeMs: DOWNTIME_LIMIT_MS,
     createObserver: () => {
-      const ticks = tickObserver(serialDirectoryOf(directory, name));
+      const ticks = tickObserver([serialPath(directory, name)]);
       let cool = (): void => {};
-      return withPoolGrowthPaused({
+      return {
         before: async () => {
           await fillRam(findQemu(directory, name) ?? 0, ram);
           cool = await keepWarm(ram.usedBytes);
@@ -131,7 +125,7 @@ async function runOf(
           cool();
           ticks.close();
         },
-      });
+      };
     },
   };
 }

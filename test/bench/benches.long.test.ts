@@ -4,13 +4,7 @@ import { benches } from '../../bench/registry.ts';
 
 /** Fewer cases, for benchmarks that are too slow even with `--quick`. */
 const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
-  [
-    'headline',
-    new Map([
-      ['cases', 'encrypted'],
-      ['peers', 'off'],
-    ]),
-  ],
+  ['headline', new Map([['cases', 'small,vm-list']])],
   ['size', new Map([['cases', 'sparse-ram,disk,domains,vms']])],
 ]);
 
@@ -28,7 +22,9 @@ describe('benchmarks', () => {
         onProgress: (line) => lines.push(line),
       });
       assert.equal(document.name, bench.name);
-      assert.equal(document.machine.node, process.version);
+      // The headline's hosts run the Node of the Debian package.
+      if (bench.name === 'headline') assert.match(`${document.machine.node}`, /^v\d+\./);
+      else assert.equal(document.machine.node, process.version);
       assert.ok(document.results.length > 0);
       assert.ok(lines.length > 0, 'a run that takes long says where it is');
       for (const result of document.results) {

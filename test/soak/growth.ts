@@ -1,7 +1,7 @@
 /** The resources that an agent uses, and the test for sustained growth. */
 import { lstatSync, readdirSync, type Stats } from 'node:fs';
 import { join } from 'node:path';
-import { anonymousBytes } from '../../bench/migration/process-meter.ts';
+import { anonymousBytes } from '../../bench/migration/private-memory.ts';
 
 const MIB = 2 ** 20;
 

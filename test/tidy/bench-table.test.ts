@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -16,19 +16,18 @@ test('the generated tables match the saved output of their benchmarks', () => {
 test('cases of the headline from two kinds of processor are not merged', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-table-'));
   t.after(() => rmSync(directory, { recursive: true }));
-  const [saved, part] = [
-    join(checkout, 'bench/results/headline.json'),
-    join(directory, 'part.json'),
-  ];
-  const headline = JSON.parse(readFileSync(saved, 'utf8'));
-  const results = headline.results.slice(0, 1);
-  writeFileSync(part, JSON.stringify({ ...headline, machine: { cpu: 'another CPU' }, results }));
+  const parts = ['one CPU', 'another CPU'].map((cpu, at) => {
+    const path = join(directory, `${at}.json`);
+    const results = [{ case: `case-${at}: work` }];
+    writeFileSync(path, JSON.stringify({ name: 'headline', machine: { cpu }, results }));
+    return path;
+  });
   // A copy of the script takes this directory for the checkout, so it can overwrite no real results.
   cpSync(join(checkout, 'scripts'), join(directory, 'scripts'), { recursive: true });
   const copy = join(directory, 'scripts/bench-table.mjs');
-  const { status, stderr } = spawnSync(process.execPath, [copy, saved, part], {
+  const { status, stderr } = spawnSync(process.execPath, [copy, ...parts], {
     encoding: 'utf8',
   });
   assert.equal(status, 1);
-  assert.match(stderr, /ran on another CPU and .*: measure all of them on one/);
+  assert.match(stderr, /ran on one CPU and another CPU: measure all of them on one/);
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { writeSync } from 'node:fs';
 import { test } from 'node:test';
-import { anonymousBytes } from '../../bench/migration/process-meter.ts';
+import { anonymousBytes } from '../../bench/migration/private-memory.ts';
 import { createPageSet, createRegion, digestPages, joinRegions } from '../../src/native.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';

@@ -3,17 +3,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { assert } from '../../../src/util/assert.ts';
 import type { GuestObserver } from '../../migration/guest-observer.ts';
 import { until } from '../../until.ts';
-import { type KeyValueVm, LoadProcess } from './guest.ts';
+import type { LoadPlan } from './guest-load.ts';
+import { LoadProcess } from './load-process.ts';
 
 /** A restored guest runs slowly at first, because TCG must translate its code again. */
 const SETTLE_MS = 2_500;
 /** The time for which the client keeps checking the guest after the migration. */
 const AFTERWARDS_MS = 1_000;
 
-export function clientObserver(
-  { load }: KeyValueVm,
-  enterClient: readonly string[],
-): GuestObserver {
+export function clientObserver(load: LoadPlan, enterClient: readonly string[]): GuestObserver {
   const client = new LoadProcess(enterClient);
   return {
     before: async () => {

@@ -1,12 +1,14 @@
 /** What the Debian guests (`scripts/guests/debian.mjs`) do, as commands for their shell. */
 import type { Layout } from './debian-disks.ts';
 
-export type DebianImage = 'server' | 'services';
+export type DebianImage = 'server' | 'services' | 'archive';
 
 /** A guest that is booted, prepared and saved once. */
 export interface Role {
+  /** The domain's name. */
   readonly name: string;
   readonly image: DebianImage;
+  readonly memoryBytes: number;
   /** Fills the guest, and leaves a load running. */
   readonly start: string;
   /** Ends the load, and fails unless the guest's data are right. */
@@ -37,6 +39,7 @@ const VISIT = `WITH seen AS (UPDATE orders SET views = views + 1 WHERE id = ANY 
 const SERVER: Role = {
   name: 'server',
   image: 'server',
+  memoryBytes: DEBIAN_BYTES,
   // It reads its files once, as a server that has run for a while has done.
   start: `tar -c usr var/lib boot 2> /dev/null | cat > /dev/null;
     until ${SQL} -c "SELECT pg_prewarm('catalog')" &> /dev/null; do sleep 1; done;
@@ -51,6 +54,7 @@ const SERVER: Role = {
 const POSTGRES: Role = {
   name: 'postgres',
   image: 'services',
+  memoryBytes: DEBIAN_BYTES,
   start: `pg_conftool 15 main set shared_buffers 256MB && pg_ctlcluster 15 main start &&
     ${SQL} -c 'CREATE TABLE orders (id serial PRIMARY KEY, views integer DEFAULT 0, body text)' &&
     ${LOAD} orders ${ORDER_COUNT} | ${SQL} -c 'COPY orders (body) FROM STDIN' &&
@@ -84,11 +88,21 @@ export const DEBIAN_GUESTS = {
   'quiet JVM': { role: JVM, layout: 'overlay' },
 } as const satisfies Record<string, DebianGuest>;
 
-export type DebianGuestName = keyof typeof DEBIAN_GUESTS;
+/**
+ * A server under light load. Half of its memory is page cache, of the system's files and then of any
+ * data. The other half is a heap of orders, which differ with its number.
+ */
+export function lightServer(image: DebianImage, memoryBytes: number, number: number): Role {
+  const start = `half=$(awk '/MemAvailable/ { print int($2 / 2048) }' /proc/meminfo) &&
+    tar -c usr var/lib boot srv 2> /dev/null | head -c "$half"M > /dev/null &&
+    { ${LOAD} rows $half ${number} & }`;
+  const name = `${image}-${memoryBytes / 2 ** 20}-${number}`;
+  return { name, image, memoryBytes, start, check: STOP_LOAD };
+}
 
 /** A guest whose load checks its own data when it is stopped. */
 function service(name: string, start: string): Role {
-  return { name, image: 'services', start, check: STOP_LOAD };
+  return { name, image: 'services', memoryBytes: DEBIAN_BYTES, start, check: STOP_LOAD };
 }
 
 function writing(perSec: number): string {

@@ -7,11 +7,10 @@
  * hands out the pages that were freed last, and still clears each one for its new user.
  */
 import { execFile } from 'node:child_process';
-import { rmSync, truncateSync } from 'node:fs';
+import { rmSync, statSync, truncateSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { promisify } from 'node:util';
 import { withCleanUp } from '../../src/lab/interruption.ts';
-import type { GuestObserver } from '../migration/guest-observer.ts';
 
 const HUGE_PAGE_BYTES = 2 * 2 ** 20;
 const BALANCE_EVERY_MS = 20;
@@ -23,23 +22,15 @@ const run = promisify(execFile);
 let pendingGrowth: Promise<unknown> | null = null;
 let isTiming = false;
 
-/** Keeps the pool from growing while the observer watches, because that takes a core. */
-export function withPoolGrowthPaused(observer: GuestObserver): GuestObserver {
-  return {
-    before: async () => {
-      await observer.before();
-      isTiming = true;
-      await pendingGrowth;
-    },
-    after: () => {
-      isTiming = false;
-      return observer.after();
-    },
-    close: () => {
-      isTiming = false;
-      observer.close();
-    },
-  };
+/** Keeps the pool from growing during timed work, because that takes a core. */
+export async function withoutPoolGrowth<T>(work: () => Promise<T>): Promise<T> {
+  isTiming = true;
+  try {
+    await pendingGrowth;
+    return await work();
+  } finally {
+    isTiming = false;
+  }
 }
 
 export function withWarmMemory<T>(
@@ -74,8 +65,9 @@ function startBalancing(path: string, mostBytes: number): NodeJS.Timeout {
     } else if (!isTiming && wantedBytes >= sizeBytes + GROWTH_BYTES_MIN) {
       // Unlike a write, this takes the pages without clearing them.
       const range = ['--offset', `${sizeBytes}`, '--length', `${wantedBytes - sizeBytes}`];
-      pendingGrowth = run('fallocate', [...range, path]).then(() => {
-        sizeBytes = wantedBytes;
+      // Ctrl-C also ends fallocate, and that must not cut the clean-up short.
+      pendingGrowth = Promise.allSettled([run('fallocate', [...range, path])]).then(() => {
+        sizeBytes = statSync(path).size;
         pendingGrowth = null;
       });
     }

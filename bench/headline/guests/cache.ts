@@ -11,8 +11,7 @@ import {
 } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { withCleanUp } from '../../src/lab/interruption.ts';
-import type { SavedVm } from '../migration/qemu-vm.ts';
+import { withCleanUp } from '../../../src/lab/interruption.ts';
 
 /**
  * Returns the directory that `make` filled for these ingredients, now or earlier. A guest takes
@@ -23,8 +22,7 @@ export async function cachedGuest(
   ingredients: unknown,
   make: (directory: string) => Promise<void>,
 ): Promise<string> {
-  const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache');
-  const versions = join(cache, 'dwcp', 'saved-guests', name);
+  const versions = join(savedGuestsDirectory(), name);
   const key = createHash('sha256').update(JSON.stringify(ingredients)).digest('hex').slice(0, 16);
   const directory = join(versions, key);
   if (existsSync(directory)) return directory;
@@ -44,10 +42,8 @@ export async function cachedGuest(
   return directory;
 }
 
-/** What a VM's saved state depends on. An initramfs is named by its content, in any checkout. */
-export function ingredientsOf({ qemu, args }: Pick<SavedVm, 'qemu' | 'args'>): unknown {
-  const portable = args.map((arg) => arg.replace(/^\/.*\/(?=.*\.cpio$)/, ''));
-  return [versionOf(qemu.binary), portable];
+export function savedGuestsDirectory(): string {
+  return join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'dwcp', 'saved-guests');
 }
 
 export function versionOf(path: string): string {
