@@ -329,6 +329,8 @@ export interface DryRunCommand {
   readonly options: MigrateOptions;
   /** The measured bandwidth of the link to the destination, or 0 if it is unknown. */
   readonly linkBytesPerSec: number;
+  /** Measuring the dirty rate takes a second, and only the estimate of the duration needs it. */
+  readonly skipsDirtyRate?: boolean;
   /** As in `MigrateCommand`. */
   readonly mayBeStopped?: boolean;
   readonly done: Completion<MoveCheck>;

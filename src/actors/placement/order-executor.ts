@@ -55,6 +55,14 @@ export class MigrationOrderExecutor {
           ({ guest, side, phase }) =>
             guest === vm && side === 'source' && ['preflight', 'precopy'].includes(phase),
         ),
+      isFinishing: (vm) =>
+        [...view.migrations.values()].some(
+          ({ guest, side, phase, to }) =>
+            guest === vm &&
+            side === 'source' &&
+            phase === 'verifying' &&
+            ownership.get(vm)?.owner === to,
+        ),
       heldMigrationOf: (vm) => {
         const {
           migrationId = '',

@@ -107,7 +107,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     const { vm: guestName, to, disks, mayBeStopped = false } = order;
     const id = newMigrationIds(random).migrationId;
     const options = { to, ignoreRules: true, ...(disks && { disks }) };
-    const run = { id, guestName, options, mayBeStopped, linkBytesPerSec: 0 };
+    const run = { id, guestName, options, mayBeStopped, linkBytesPerSec: 0, skipsDirtyRate: true };
     context.effect(() => {
       const tellResult = node.tell({ type: 'dryRun', step: 'begin', ...run, done });
       if (tellResult !== 'accepted') done(failed(tooManyDryRunsError(self)));

@@ -80,7 +80,10 @@ function toWire(message: PlacementMessage): dwcp.IPlacementMessage {
       };
       const hold = report.type === 'moving' && report.hold && { ...report.hold, isHolding: true };
       const warnings = report.type === 'moved' ? report.warnings : [];
-      return { moveReport: { ...message, ...error, ...hold, warnings, state: report.type } };
+      const isFinishing = report.type === 'moving' && report.isFinishing;
+      return {
+        moveReport: { ...message, ...error, ...hold, isFinishing, warnings, state: report.type },
+      };
     }
   }
 }
@@ -167,11 +170,12 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
       : { type: migrationStateSchema.parse(state) };
   const downtimeMs = amount.nullable().parse(moveReport.downtimeMs);
   const hold = moveReport.isHolding && report.type === 'moving' && { hold: { downtimeMs } };
+  const finishing = moveReport.isFinishing && report.type === 'moving' && { isFinishing: true };
   const { warnings } = sanitizeWarnings({ warnings: moveReport.warnings });
   const warningFields = report.type === 'moved' && warnings.length > 0 && { warnings };
   return {
     type: 'moveReport',
-    report: { ...report, ...hold, ...warningFields },
+    report: { ...report, ...hold, ...finishing, ...warningFields },
     ...migrationAttemptSchema.parse(moveReport),
   };
 }

@@ -95,7 +95,7 @@ class Planner {
     this.#checker = checker;
     this.#cluster = cluster;
     this.#goal = goal;
-    this.#demandEstimator = new DemandEstimator(cluster, goal.assumedBytesPerSec);
+    this.#demandEstimator = new DemandEstimator(cluster, goal);
   }
 
   /** Places the largest VMs first, because small VMs can fill the gaps that remain. */

@@ -6,7 +6,7 @@ import { cluster, host, migrationFacts, planned, vm } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
 
-test('a link runs one migration at a time, and each is checked again before it starts', () => {
+test('a link runs one long migration at a time, and each is checked again before it starts', () => {
   const vms = [vm('v1', 1), vm('v2', 2), vm('v3', 2)];
   const before = cluster([host('a', 9, { vms }), host('b', 3), host('c', 2)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
@@ -25,6 +25,22 @@ test('a link runs one migration at a time, and each is checked again before it s
   const last = run.plan.moves.find((migration) => migration.vm === 'v1');
   const why = '"v1" can no longer migrate to "b": the VM needs 1.0 GiB, and 0 B are free';
   assert.equal(last?.problem?.message, why);
+});
+
+test('the next migration takes the link once the last one is finishing, within the limit of the host', () => {
+  const vms = [vm('v1', 1), vm('v2', 1), vm('v3', 1)];
+  const before = cluster([host('a', 9, { vms, movesMax: 2 }), host('b', 9)]);
+  const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
+  const beat = () => run.step({ type: 'beat', nowUs: 0, cluster: before }).map((order) => order.vm);
+  const finish = (name: string) =>
+    run.step({ type: 'report', vm: name, report: { type: 'moving', isFinishing: true } });
+  assert.deepEqual(beat(), ['v1']);
+  finish('v1');
+  assert.deepEqual(beat(), ['v1', 'v2']);
+  finish('v2');
+  assert.deepEqual(beat(), ['v1', 'v2']);
+  run.step({ type: 'report', vm: 'v1', report: { type: 'moved' } });
+  assert.deepEqual(beat(), ['v2', 'v3']);
 });
 
 test('migrations from an unresponsive source fail with that reason, unless the VM has arrived', () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { describePlan } from '../../../src/cli/plan-display.ts';
+import type { PlanGoal } from '../../../src/ports/placement.ts';
 import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
 import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { fairShares, sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
@@ -75,6 +76,28 @@ test('only enough migrations run to fill an uplink; each gets its minimum rate, 
   assert.deepEqual(firstOrders(group(0.8, 0.2)), ['v2 0.50', 'v1 0.40']);
   assert.deepEqual(firstOrders(group(0.8, 0.3)), ['v2 0.90']);
   assert.deepEqual(firstOrders(group(1, 0)), ['v2 0.90']);
+});
+
+test('migrations share a link that carries all of them in two seconds, unless more than memory may travel', () => {
+  const vms = ['v1', 'v2', 'v3'].map((name) => vm(name, 1));
+  const startedAtOnce = (linkGib: number, options: Partial<PlanGoal> = {}): number => {
+    const group = cluster([host('a', 9, { vms, links: [link('b', linkGib)] }), host('b', 9)]);
+    const run = PlanRun.begin(planned(group, { ...EMPTY_A, ...options }), 'ann');
+    return run.step({ type: 'beat', nowUs: 0, cluster: group }).length;
+  };
+  assert.deepEqual(
+    [0.9, 1.1, 2].map((linkGib) => startedAtOnce(linkGib)),
+    [1, 2, 3],
+  );
+  assert.equal(startedAtOnce(2, { disks: 'auto' }), 1);
+  assert.equal(startedAtOnce(2, { hold: true }), 1);
+});
+
+test('the estimates of migrations that share a link divide its rate', () => {
+  const vms = [vm('v1', 1), vm('v2', 1)];
+  const group = cluster([host('a', 9, { vms, links: [link('b', 2)] }), host('b', 9)]);
+  const ends = planned(group, EMPTY_A).moves.map(({ estimate }) => estimate?.endMs);
+  assert.deepEqual(ends, [1_200, 1_200]);
 });
 
 test('a plan does not use a link that a manually started migration is using', () => {

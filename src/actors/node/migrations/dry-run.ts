@@ -218,7 +218,7 @@ function slowDirtyScanWarnings({ guest, parameters }: SourceCheckResult): readon
 }
 
 function* checkSourceVm(
-  { id, guestName, options }: DryRun,
+  { id, guestName, options, skipsDirtyRate }: DryRun,
   managed: Guest | undefined,
   host: NodeActorOptions,
 ): Steps<SourceCheckResult> {
@@ -230,7 +230,8 @@ function* checkSourceVm(
   const parameters = buildMigrationParameters(name, description, options, host.view.settings());
   if (!parameters.ok) throw parameters.error;
   yield* call((done) => preflightGuestAndStorage(guest, parameters.value, done));
-  return { guest, parameters: parameters.value, dirtyBytesPerSec: yield* dirtyRateOf(guest) };
+  const dirtyBytesPerSec = skipsDirtyRate ? null : yield* dirtyRateOf(guest);
+  return { guest, parameters: parameters.value, dirtyBytesPerSec };
 }
 
 function* dirtyRateOf(guest: Guest): Steps<number | null> {

@@ -63,6 +63,8 @@ export interface OrderDependencies {
   readonly hostOfStoppedVm?: (vm: string) => string | undefined;
   /** Undefined when this host has no process of the VM, and is not sending its files. */
   readonly guest: (vm: string) => { readonly migrationId: string | null } | undefined;
+  /** Whether the VM has left with all of its memory, and only the verification or clean-up remains. */
+  readonly isFinishing?: (vm: string) => boolean;
   /** The VM's held migration from this host, if it has one. */
   readonly heldMigrationOf: (vm: string) => HeldMigration | undefined;
   /** What the verification of the VM's last migration from this host found to differ, or null. */
@@ -190,6 +192,9 @@ export class MigrationOrderHandler {
 
   #updateRunningMigration(migration: PlanMigrationOrder): OrderHandlerResult {
     const effects = this.#applyOrderChanges(migration);
+    // A held plan counts a migration as idle until its end.
+    if (migration.hold === undefined && this.#dependencies.isFinishing?.(migration.vm))
+      return { effects, report: { type: 'moving', isFinishing: true } };
     const heldMigration =
       migration.hold === undefined ? undefined : this.#dependencies.heldMigrationOf(migration.vm);
     if (heldMigration === undefined) return { effects, report: { type: 'moving' } };

@@ -33,7 +33,8 @@ export type PlanInput =
   | { readonly type: 'stop' | 'cutover' };
 
 export type PlannedMigrationReport =
-  | { readonly type: 'moving'; readonly hold?: HeldMove }
+  /** `isFinishing`: the VM runs at its destination with all of its memory, so the link is free. */
+  | { readonly type: 'moving'; readonly hold?: HeldMove; readonly isFinishing?: boolean }
   /**
    * `problem` is set if the VM runs on its destination, but its memory differed from the source's.
    */
@@ -108,6 +109,7 @@ export class PlanRun {
   /** The last tick at which a migration was running or was given another destination. */
   #lastActiveUs: number | null = null;
   readonly #retryAtUsByVm = new Map<string, number>();
+  readonly #finishingVms = new Set<string>();
   readonly #heldMigrations = new PlanHeldMigrations();
   /** At the last tick, a migration was copying or only waiting for its turn. */
   #hasCopyingOrQueuedMigration = true;
@@ -165,7 +167,7 @@ export class PlanRun {
     if (this.#lastActiveUs === null || isActive) this.#lastActiveUs = nowUs;
     for (const migration of this.#plan.moves.filter(isMigrationUnfinished))
       this.#trackUnreachableHosts(migration, cluster);
-    const demandEstimator = new DemandEstimator(cluster, this.#plan.goal.assumedBytesPerSec);
+    const demandEstimator = new DemandEstimator(cluster, this.#plan.goal);
     const scheduler = new MigrationScheduler(demandEstimator);
     const startedMigrationKeys = new Set(
       [...this.#migrationsInState('moving'), ...this.#migrationsInState('moved')].map(
@@ -187,9 +189,12 @@ export class PlanRun {
       this.#heldMigrations.idleHeldMigrationOf(vm) !== undefined;
     for (const route of otherMigrations)
       if (heldMigrationReservedBytes(cluster, route) === 0)
-        scheduler.add(demandEstimator.demandOf(route));
-    for (const { move: migration, demand } of running)
-      if (!isIdle(migration)) scheduler.add(demand);
+        scheduler.add(demandEstimator.demandOfOther(route));
+    const isFinishing = ({ vm }: MigrationRoute): boolean => this.#finishingVms.has(vm);
+    for (const { move: migration, demand } of running) {
+      if (isFinishing(migration)) scheduler.addFinishing(migration);
+      else if (!isIdle(migration)) scheduler.add(demand);
+    }
     const isCutoverUnderway = this.#plan.isCutOver === true && this.#plan.state === 'running';
     // Cutovers take turns on a link, as migrations do, so that each has its predicted downtime.
     for (const { move: migration, demand } of isCutoverUnderway ? running : []) {
@@ -217,7 +222,8 @@ export class PlanRun {
       .filter(({ move: migration }) => !this.#unreachableSinceUsByHost.has(migration.from))
       .map(({ move: migration, demand }) => {
         const { vm, from, to, retries = 0 } = migration;
-        const maxBandwidth = isIdle(migration) ? 0 : scheduler.limit(demand);
+        const maxBandwidth =
+          isIdle(migration) || isFinishing(migration) ? 0 : scheduler.limit(demand);
         const isWithdrawn = this.#hasDestinationTimedOut(to) && !isIdle(migration);
         const hold = this.#heldMigrations.holdOrderFieldsFor(vm, this.#plan);
         return { vm, from, to, retries, maxBandwidth, isWithdrawn, ...hold };
@@ -321,6 +327,8 @@ export class PlanRun {
   #onReport(vm: string, report: PlannedMigrationReport): void {
     const migration = this.#migrationsInState('moving').find((each) => each.vm === vm);
     if (migration === undefined) return;
+    if (report.type === 'moving' && report.isFinishing) this.#finishingVms.add(vm);
+    else this.#finishingVms.delete(vm);
     if (report.type === 'moving')
       return report.hold && this.#heldMigrations.onHeldMigrationReported(vm, report.hold);
     const wasCancelled = this.#heldMigrations.holdOrderFieldsFor(vm, this.#plan).hold === 'cancel';

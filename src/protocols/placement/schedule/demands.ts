@@ -1,5 +1,5 @@
 /** A migration's demand on the network, from the hosts' measurements of its VM and its link. */
-import { NO_RULES, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
+import { NO_RULES, type PlanGoal, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../forecast/duration.ts';
 import type { GuestProfile } from '../../forecast/migration-meter.ts';
 import type { Cluster, HostFacts, LinkRate, MigrationRoute } from '../cluster.ts';
@@ -15,6 +15,8 @@ export interface BandwidthDemand extends MigrationRoute {
   readonly uplinkBytesPerSec: number;
   /** The lowest useful rate, twice the dirty rate. Below it, most pages have to be sent again. */
   readonly minUsefulBytesPerSec: number;
+  /** How long its copy alone would occupy the link; infinite if that cannot be told. */
+  readonly linkTimeMs: number;
   /** The estimated duration at this rate; null if pre-copy would not converge. */
   durationMs(bytesPerSec: number): number | null;
 }
@@ -30,23 +32,34 @@ const DEFAULT_DOWNTIME_MS = 300;
  */
 const SETUP_OVERHEAD_MS = 200;
 const SETUP_ROUND_TRIPS = 10;
+/** 1 Gbit/s. It only decides which migrations share a link that was never measured. */
+const UNMEASURED_BYTES_PER_SEC = 125e6;
 
 export class DemandEstimator {
   readonly #rules: Cluster['rules'];
   readonly #hosts: ReadonlyMap<string, HostFacts>;
   readonly #guestProfileByVm = new Map<string, GuestProfile>();
+  /** The rate to use for unmeasured links; 0 leaves them unknown. */
   readonly #assumedBytesPerSec: number;
+  /** Hosts do not report the size of disks, and a held migration copies for as long as it lasts. */
+  readonly #knowsLinkTimes: boolean;
 
-  /** `assumedBytesPerSec` is the rate to use for unmeasured links; 0 leaves them unknown. */
-  constructor({ hosts, rules }: Cluster, assumedBytesPerSec = 0) {
+  constructor({ hosts, rules }: Cluster, goal: PlanGoal) {
     this.#rules = rules;
     this.#hosts = new Map(hosts.map((host) => [host.name, host]));
-    this.#assumedBytesPerSec = assumedBytesPerSec;
+    this.#assumedBytesPerSec = goal.assumedBytesPerSec ?? 0;
+    const mayCopyDisks = (goal.disks ?? 'shared') !== 'shared' || goal.includesStopped === true;
+    this.#knowsLinkTimes = !mayCopyDisks && !goal.hold && goal.cutoverAt === undefined;
     const migrationsOldestFirst = hosts
       .flatMap(({ moves: migrations }) => migrations)
       .sort((a, b) => b.ageMs - a.ageMs);
     for (const { vm, profile } of migrationsOldestFirst)
       if (profile) this.#guestProfileByVm.set(vm, profile);
+  }
+
+  /** For a migration that is not the plan's, and so may have any options. */
+  demandOfOther(route: MigrationRoute): BandwidthDemand {
+    return { ...this.demandOf(route), linkTimeMs: Number.POSITIVE_INFINITY };
   }
 
   demandOf(route: MigrationRoute): BandwidthDemand {
@@ -57,22 +70,29 @@ export class DemandEstimator {
     const diskBytes = this.#hosts.get(from)?.vms.find(({ name }) => name === vm)?.diskBytes ?? 0;
     const hostUplinkBytesPerSec =
       this.#hosts.get(from)?.uplinkBytesPerSec || Number.POSITIVE_INFINITY;
+    const link = this.#linkRateBetween(from, to);
+    const copyingMs = (bytesPerSec: number): number | null =>
+      estimateMigrationMs({
+        bytes: filledBytes + diskBytes,
+        bytesPerSec: bytesPerSec * codecGain,
+        dirtiedBytesAfter: steadyDirtyModel(dirtyBytesPerSec, hotBytes),
+        maxDowntimeMs: maxDowntimeMs ?? DEFAULT_DOWNTIME_MS,
+      });
+    const linkTimeMs = this.#knowsLinkTimes
+      ? copyingMs(link?.bytesPerSec ?? UNMEASURED_BYTES_PER_SEC)
+      : null;
     return {
       vm,
       from,
       to,
       weight: PRIORITY_WEIGHTS[priority],
-      link: this.#linkRateBetween(from, to),
+      link,
       uplinkBytesPerSec: hostUplinkBytesPerSec * MIGRATION_UPLINK_FRACTION,
       minUsefulBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
+      linkTimeMs: linkTimeMs ?? Number.POSITIVE_INFINITY,
       durationMs: (bytesPerSec) => {
-        const copyingMs = estimateMigrationMs({
-          bytes: filledBytes + diskBytes,
-          bytesPerSec: bytesPerSec * codecGain,
-          dirtiedBytesAfter: steadyDirtyModel(dirtyBytesPerSec, hotBytes),
-          maxDowntimeMs: maxDowntimeMs ?? DEFAULT_DOWNTIME_MS,
-        });
-        return copyingMs === null ? null : copyingMs + fixedMs;
+        const ms = copyingMs(bytesPerSec);
+        return ms === null ? null : ms + fixedMs;
       },
     };
   }

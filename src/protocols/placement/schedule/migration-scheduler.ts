@@ -2,15 +2,21 @@
  * The migration scheduler: decides whether another migration may start, and the rate of each. Both
  * a plan's timetable and its execution use it.
  *
- * Each link carries one migration at a time, because one migration's streams fill the link and a
- * second would only lengthen the rounds of both. All links of a source share its uplink.
+ * Each link carries one long copy at a time, because its streams fill the link and a second would
+ * only lengthen the rounds of both. Short ones run together, because they spend most of their time
+ * starting and ending QEMU. All links of a source share its uplink.
  */
+import type { MigrationRoute } from '../cluster.ts';
 import { type BandwidthDemand, type DemandEstimator, uncontendedBytesPerSec } from './demands.ts';
 import { fairShares, type ShareRequest, sum } from './fair-shares.ts';
+
+/** Migrations share a link if it carries all of them in this time. */
+const SHARED_LINK_TIME_MS_MAX = 2_000;
 
 export class MigrationScheduler {
   readonly #demandEstimator: DemandEstimator;
   #runningDemands: readonly BandwidthDemand[] = [];
+  readonly #finishingRoutes: MigrationRoute[] = [];
 
   constructor(demandEstimator: DemandEstimator) {
     this.#demandEstimator = demandEstimator;
@@ -20,6 +26,11 @@ export class MigrationScheduler {
     this.#runningDemands = [...this.#runningDemands, demand];
   }
 
+  /** A migration that has switched over needs no bandwidth, but counts towards its hosts' limits. */
+  addFinishing(route: MigrationRoute): void {
+    this.#finishingRoutes.push(route);
+  }
+
   remove(demand: BandwidthDemand): void {
     this.#runningDemands = this.#runningDemands.filter((each) => each !== demand);
   }
@@ -27,7 +38,7 @@ export class MigrationScheduler {
   canAdmit(demand: BandwidthDemand): boolean {
     const { from, to, uplinkBytesPerSec } = demand;
     const sameSourceDemands = this.#runningDemandsFrom(from);
-    if (sameSourceDemands.some((otherDemand) => otherDemand.to === to)) return false;
+    if (!this.#hasRoomOnLink(demand)) return false;
     if (this.#isAtMigrationLimit(from) || this.#isAtMigrationLimit(to)) return false;
     const isUplinkSaturated =
       sum(sameSourceDemands.map(({ link }) => link?.bytesPerSec ?? 0)) >= uplinkBytesPerSec;
@@ -38,11 +49,9 @@ export class MigrationScheduler {
   /** The bytes per second that a running migration gets; infinite if no rate is known. */
   rate(demand: BandwidthDemand): number {
     const sameSourceDemands = this.#runningDemandsFrom(demand.from);
-    return (
-      fairShares(demand.uplinkBytesPerSec, sameSourceDemands.map(shareRequestOf))[
-        sameSourceDemands.indexOf(demand)
-      ] ?? 0
-    );
+    const shares = fairShares(demand.uplinkBytesPerSec, sameSourceDemands.map(shareRequestOf));
+    const share = shares[sameSourceDemands.indexOf(demand)] ?? 0;
+    return share / Math.max(1, this.#runningDemandsOnLinkOf(demand).length);
   }
 
   /**
@@ -55,12 +64,26 @@ export class MigrationScheduler {
     return Math.max(1, Math.round((this.rate(demand) / used) * demand.uplinkBytesPerSec));
   }
 
+  #hasRoomOnLink(demand: BandwidthDemand): boolean {
+    const others = this.#runningDemandsOnLinkOf(demand);
+    if (others.length === 0) return true;
+    // A link obeys the lowest limit of its migrations, so they would not get their shares of an uplink.
+    if (Number.isFinite(demand.uplinkBytesPerSec)) return false;
+    return sum([...others, demand].map(({ linkTimeMs }) => linkTimeMs)) <= SHARED_LINK_TIME_MS_MAX;
+  }
+
+  #runningDemandsOnLinkOf({ from, to }: MigrationRoute): readonly BandwidthDemand[] {
+    return this.#runningDemandsFrom(from).filter((each) => each.to === to);
+  }
+
   #runningDemandsFrom(host: string): readonly BandwidthDemand[] {
     return this.#runningDemands.filter(({ from }) => from === host);
   }
 
   #isAtMigrationLimit(host: string): boolean {
-    const migrations = this.#runningDemands.filter(({ from, to }) => from === host || to === host);
+    const migrations = [...this.#runningDemands, ...this.#finishingRoutes].filter(
+      ({ from, to }) => from === host || to === host,
+    );
     return migrations.length >= this.#demandEstimator.concurrentMigrationsMax(host);
   }
 }

@@ -30,13 +30,17 @@ const NEVER = Number.POSITIVE_INFINITY;
 export function estimateTimetable(
   routes: readonly MigrationRoute[],
   cluster: Cluster,
-  { withinMs, assumedBytesPerSec }: PlanGoal,
+  goal: PlanGoal,
 ): readonly MoveEstimate[] {
-  const demandEstimator = new DemandEstimator(cluster, assumedBytesPerSec);
+  const { withinMs } = goal;
+  const demandEstimator = new DemandEstimator(cluster, goal);
   const runningMigrations = migrationsInProgress(cluster).filter(
     (route) => heldMigrationReservedBytes(cluster, route) === 0,
   );
-  const all = [...runningMigrations, ...routes].map((route) => demandEstimator.demandOf(route));
+  const all = [
+    ...runningMigrations.map((route) => demandEstimator.demandOfOther(route)),
+    ...routes.map((route) => demandEstimator.demandOf(route)),
+  ];
   const pessimisticSchedule = simulateSchedule(all.map(withPessimisticLinkRate), demandEstimator);
   const estimates = simulateSchedule(all, demandEstimator).map(
     ({ demand, startMs, endMs }, at): MoveEstimate => {
