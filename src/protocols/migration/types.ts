@@ -45,7 +45,7 @@ export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
  * adds to its downtime. It gets this head start over the destination's first poll, and over the
  * verification. The poll restores QEMU's settings, so it must come before the migration ends.
  */
-export const HEAD_START_US = { poll: 50_000, verification: 150_000 } as const;
+export const HEAD_START_US = { poll: 50_000, verification: 75_000 } as const;
 
 /**
  * The longest that a migration may wait for a broken link to recover. It is bounded because a
