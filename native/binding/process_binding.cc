@@ -2,12 +2,17 @@
 
 #include <fcntl.h>
 #include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstdint>
 #include <cstdio>
+#include <filesystem>
 #include <string>
+
+#include "qemu/process_sockets.h"
 
 namespace dwcp {
 namespace {
@@ -50,10 +55,28 @@ Napi::Value MayShareFile(const Napi::CallbackInfo& info) {
   return Napi::Boolean::New(info.Env(), may_share);
 }
 
+// JavaScript function duplicateAcceptedSocket(pid, name).
+Napi::Value DuplicateAcceptedSocket(const Napi::CallbackInfo& info) {
+  const int pid = info[0].As<Napi::Number>();
+  const std::string name = info[1].As<Napi::String>();
+  const auto is_accepted = [&name](int socket) {
+    sockaddr_un address{};
+    socklen_t bytes = sizeof address;
+    if (getpeername(socket, reinterpret_cast<sockaddr*>(&address), &bytes) != 0) return false;
+    address = {};
+    // One byte less, so that the path ends with a zero.
+    bytes = sizeof address - 1;
+    return getsockname(socket, reinterpret_cast<sockaddr*>(&address), &bytes) == 0 &&
+           std::filesystem::path(address.sun_path).filename() == name;
+  };
+  return Napi::Number::New(info.Env(), qemu::DuplicateUnixSocket(pid, is_accepted));
+}
+
 }  // namespace
 
 void RegisterProcesses(Napi::Env env, Napi::Object exports) {
   exports.Set("mayShareFile", Napi::Function::New(env, MayShareFile));
+  exports.Set("duplicateAcceptedSocket", Napi::Function::New(env, DuplicateAcceptedSocket));
 }
 
 }  // namespace dwcp

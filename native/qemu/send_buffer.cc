@@ -1,37 +1,22 @@
 #include "qemu/send_buffer.h"
 
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <sys/un.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
-#include <cstdlib>
 #include <cstring>
-#include <filesystem>
-#include <string>
 #include <utility>
+
+#include "qemu/process_sockets.h"
 
 namespace dwcp::qemu {
 namespace {
-
-namespace fs = std::filesystem;
 
 constexpr auto kInterval = std::chrono::milliseconds(20);
 // The kernel doubles this, and about 3 MiB of pages then fit.
 constexpr int kEnlargedBytes = 2 << 20;
 // In bytes per second. Between the two, the size stays as it is.
 constexpr double kFastRate = 300e6, kSlowRate = 150e6;
-
-// Nothing else may be duplicated: closing a file can wait for its storage, and a network socket
-// would take on our cgroup's traffic class.
-bool IsUnixSocket(const fs::path& descriptor) {
-  std::error_code ignored;
-  if (fs::read_symlink(descriptor, ignored).native().rfind("socket:", 0) != 0) return false;
-  char protocol[32] = {};
-  getxattr(descriptor.c_str(), "system.sockprotoname", protocol, sizeof protocol - 1);
-  return std::strncmp(protocol, "UNIX", 4) == 0;
-}
 
 // Returns a duplicate of the peer's descriptor for this connection, or -1. Only one connection is
 // ever made to our address.
@@ -41,26 +26,12 @@ int OtherEnd(int socket) {
   socklen_t peer_bytes = sizeof peer, bytes = sizeof ours;
   if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &peer_bytes) != 0) return -1;
   if (getsockname(socket, reinterpret_cast<sockaddr*>(&ours), &bytes) != 0) return -1;
-  const int process = static_cast<int>(syscall(SYS_pidfd_open, peer.pid, 0));
-  if (process < 0) return -1;
-  int found = -1;
-  std::error_code error;
-  for (fs::directory_iterator each("/proc/" + std::to_string(peer.pid) + "/fd", error);
-       found < 0 && !error && each != fs::directory_iterator(); each.increment(error)) {
-    if (!IsUnixSocket(each->path())) continue;
-    const int theirs = std::atoi(each->path().filename().c_str());
-    const int copy = static_cast<int>(syscall(SYS_pidfd_getfd, process, theirs, 0));
+  return DuplicateUnixSocket(peer.pid, [&ours](int theirs) {
     sockaddr_un to{};
-    bytes = sizeof to;
-    if (getpeername(copy, reinterpret_cast<sockaddr*>(&to), &bytes) == 0 &&
-        std::memcmp(&to, &ours, sizeof to) == 0) {
-      found = copy;
-    } else if (copy >= 0) {
-      close(copy);
-    }
-  }
-  close(process);
-  return found;
+    socklen_t to_bytes = sizeof to;
+    return getpeername(theirs, reinterpret_cast<sockaddr*>(&to), &to_bytes) == 0 &&
+           std::memcmp(&to, &ours, sizeof to) == 0;
+  });
 }
 
 }  // namespace

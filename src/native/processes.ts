@@ -7,6 +7,11 @@ export interface ProcessAddon {
    * `/proc/PID/maps`. Far quicker than reading that, but always true before Linux 6.11.
    */
   mayShareFile(pid: number, device: string, inode: number): boolean;
+  /**
+   * Duplicates the connection that the process has accepted on a unix socket with this file name.
+   * Returns the descriptor, or -1 if there is none or this process may not trace the other.
+   */
+  duplicateAcceptedSocket(pid: number, name: string): number;
 }
 
 export const processAddon = untypedAddon as ProcessAddon;

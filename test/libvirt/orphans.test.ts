@@ -38,6 +38,7 @@ function afterFailedReview() {
       isAlive: () => true,
       isFrozen: () => true,
       hasPendingSigterm: () => true,
+      holdMonitor: () => null,
       kill: (done: Completion<void>) => {
         killed.push(pid);
         done(succeeded(undefined));

@@ -61,6 +61,8 @@ export class SimDomain {
   readonly #pendingMonitorCalls = new Set<Completion<never>>();
   #lastExit: Pick<DomainState, 'hasCrashed'> = {};
   #waiting: (() => void)[] = [];
+  /** While the agent holds QEMU's monitor open: what libvirtd will do once it notices QEMU's end. */
+  #hiddenExits: (() => void)[] | null = null;
 
   constructor(daemon: Daemon, id: DomainId) {
     this.#daemon = daemon;
@@ -147,9 +149,26 @@ export class SimDomain {
     const { qemu } = this;
     if (qemu === null) return then();
     this.isAskedToEnd = true;
+    this.releaseMonitor();
     qemu.after(this.#daemon.drawUs(), () => qemu.kill());
     this.#daemon.after(TERM_WAIT_US, () => qemu.kill());
     this.when(() => this.qemu !== qemu && !this.isCleaningUp, then);
+  }
+
+  holdMonitor(): () => void {
+    this.#hiddenExits = [];
+    return () => this.releaseMonitor();
+  }
+
+  releaseMonitor(): void {
+    const hiddenExits = this.#hiddenExits ?? [];
+    this.#hiddenExits = null;
+    for (const notice of hiddenExits) notice();
+  }
+
+  onQemuDeath(notice: () => void): void {
+    if (this.#hiddenExits === null) notice();
+    else this.#hiddenExits.push(notice);
   }
 
   exited(): void {
@@ -179,6 +198,7 @@ export class SimDomain {
     this.#pendingMonitorCalls.clear();
     this.#waiting = [];
     this.isLocked = false;
+    this.releaseMonitor();
     this.isCleaningUp = false;
   }
 }

@@ -88,7 +88,7 @@ export class LibvirtMachine {
       checkXmlAndFiles: (_domain, done) => this.guests.answer(done, () => succeeded(undefined)),
       findQemu: (name, uuid) => {
         const qemu = daemon.domain(name)?.qemu ?? null;
-        if (qemu === null || (uuid && uuid !== daemon.domain(name)?.id.uuid)) return null;
+        if (!qemu?.isAlive || (uuid && uuid !== daemon.domain(name)?.id.uuid)) return null;
         this.#qemus.set(qemu.pid, qemu);
         return { pid: qemu.pid, startTicks: qemu.instance };
       },
@@ -135,6 +135,7 @@ export class LibvirtMachine {
       isFrozen: () => qemu?.isAlive === true && qemu.isFrozen,
       hasPendingSigterm: () =>
         daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),
+      holdMonitor: () => daemon.domains.find((each) => each.qemu === qemu)?.holdMonitor() ?? null,
       openFiles: () => qemu?.block.images.map(({ path }) => path) ?? [],
       freeze: (done) => port().freeze(done),
       thaw: () => qemu?.thaw(),

@@ -52,6 +52,7 @@ export class SimLibvirtd {
     this.memoryFiles = new SimMemoryFiles(guests);
     guests.host.whenCrashed(() => {
       for (const client of this.clients) this.release(client, 'agent');
+      for (const domain of this.domains) domain.releaseMonitor();
     });
   }
 
@@ -186,13 +187,14 @@ export class SimLibvirtd {
       this.migratedDomains.delete(domain.id.name);
       domain.qemu = started.value;
       domain.liveXml = xml;
-      started.value.onDeath = () => {
+      const noticeExit = (): void => {
         domain.exited();
         domain.when(
           () => !domain.isCleaningUp,
           () => this.#announce(domain, 'stopped'),
         );
       };
+      started.value.onDeath = () => domain.onQemuDeath(noticeExit);
       started.value.block.onThreshold = (event) => {
         for (const client of this.clients) client.onThreshold?.(domain.id, event);
       };

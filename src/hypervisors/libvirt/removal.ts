@@ -57,32 +57,67 @@ export function* removeDomain(domain: Domain, isKnownMigrationSource = false): S
 }
 
 function* killQemu(domain: Domain, isArriving: boolean): Steps<void> {
-  const { id, job, process, host, isParked } = domain;
+  const { id, process, isParked } = domain;
   const isFrozen = process.isFrozen();
+  if (isFrozen && !isArriving && !isParked) return yield* killFrozenSource(domain);
   // Before QEMU, or libvirtd would ask the frozen swtpm to save its state, and wait for it.
   if (isParked) yield* tryCall<void>((done) => process.storage.tpm.kill(done));
-  const request: LibvirtRequest = (libvirt, done) => {
+  const request = new PendingRequest(domain, (libvirt, done) => {
     if (isArriving) libvirt.finishMigration(id.name, MIGRATE_FLAGS.live, true, done);
-    else if (isFrozen && !isParked) libvirt.confirmMigration(id, SOURCE_MIGRATE_FLAGS, false, done);
     else libvirt.destroy(id, done);
-  };
-  let isAnswered = false;
-  const markAnswered = (): void => {
-    isAnswered = true;
-  };
-  if (job !== null && job.connectionLossError === null && !isParked)
-    request(job.connection, markAnswered);
-  else domain.askPastLatch(request, markAnswered);
-  const awaitAnswerWhile = function* (shouldWait: () => boolean, limitMs: number): Steps<void> {
-    const endUs = host.clock.nowUs() + limitMs * 1000;
-    while (!isAnswered && shouldWait() && host.clock.nowUs() < endUs)
-      yield* sleep(host.clock, QEMU_EXIT_POLL_INTERVAL_MS);
-  };
-  if (isFrozen)
-    yield* awaitAnswerWhile(() => !process.hasPendingSigterm(), FROZEN_SIGKILL_GRACE_MS);
-  else yield* awaitAnswerWhile(() => true, SIGKILL_GRACE_MS);
+  });
+  if (isFrozen) yield* request.wait(FROZEN_SIGKILL_GRACE_MS, () => process.hasPendingSigterm());
+  else yield* request.wait(SIGKILL_GRACE_MS);
   yield* call<void>((done) => process.kill(done));
-  yield* awaitAnswerWhile(() => true, SIGKILL_GRACE_MS);
+  yield* request.wait(SIGKILL_GRACE_MS);
+}
+
+/**
+ * Confirm sleeps for 200 ms unless QEMU is gone already. But libvirtd takes an earlier end for a
+ * crash, so the agent hides it until Confirm has been answered.
+ */
+function* killFrozenSource(domain: Domain): Steps<void> {
+  const { id, process } = domain;
+  const releaseMonitor = hasLiveJob(domain) ? process.holdMonitor() : null;
+  let confirm: PendingRequest;
+  try {
+    if (releaseMonitor !== null) yield* call<void>((done) => process.kill(done));
+    confirm = new PendingRequest(domain, (libvirt, done) =>
+      libvirt.confirmMigration(id, SOURCE_MIGRATE_FLAGS, false, done),
+    );
+    const needsSigkill = (): boolean => releaseMonitor === null && process.hasPendingSigterm();
+    yield* confirm.wait(FROZEN_SIGKILL_GRACE_MS, needsSigkill);
+  } finally {
+    releaseMonitor?.();
+  }
+  yield* call<void>((done) => process.kill(done));
+  yield* confirm.wait(SIGKILL_GRACE_MS);
+}
+
+function hasLiveJob({ job, isParked }: Domain): boolean {
+  return job !== null && job.connectionLossError === null && !isParked;
+}
+
+/** A call that ends QEMU. Its outcome does not matter, because SIGKILL follows. */
+class PendingRequest {
+  readonly #domain: Domain;
+  #isAnswered = false;
+
+  constructor(domain: Domain, request: LibvirtRequest) {
+    this.#domain = domain;
+    const markAnswered = (): void => {
+      this.#isAnswered = true;
+    };
+    if (domain.job !== null && hasLiveJob(domain)) request(domain.job.connection, markAnswered);
+    else domain.askPastLatch(request, markAnswered);
+  }
+
+  *wait(limitMs: number, endsEarly: () => boolean = () => false): Steps<void> {
+    const { clock } = this.#domain.host;
+    const endUs = clock.nowUs() + limitMs * 1000;
+    while (!this.#isAnswered && !endsEarly() && clock.nowUs() < endUs)
+      yield* sleep(clock, QEMU_EXIT_POLL_INTERVAL_MS);
+  }
 }
 
 /** Returns whether libvirtd no longer knows the domain. */

@@ -105,6 +105,11 @@ export interface HostProcess {
   isFrozen(): boolean;
   /** A SIGTERM waits for the frozen process. */
   hasPendingSigterm(): boolean;
+  /**
+   * Holds QEMU's end of libvirtd's monitor open, so that libvirtd does not notice when QEMU ends.
+   * Returns the function that lets go, or null if the agent cannot do this.
+   */
+  holdMonitor(): (() => void) | null;
   /** Known also while the process is frozen. */
   openFiles(): readonly string[];
   /** SIGSTOP. Completes when every thread is stopped. */

@@ -32,6 +32,7 @@ import { findKeepers, keeperProcessLabel } from './keeper.ts';
 import { LeftState } from './left-state.ts';
 import { realFirmwareState } from './live-state.ts';
 import { realMemoryFiles } from './memory-files.ts';
+import { holdMonitor } from './monitor-hold.ts';
 import { monitorTaintOf, noteOwnTaint } from './monitor-taint.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlChecks } from './peer-xml.ts';
@@ -119,6 +120,7 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
       const pending = /^ShdPnd:\s+([0-9a-f]+)$/m.exec(readTextOrEmpty(`/proc/${pid}/status`))?.[1];
       return pending === undefined || (BigInt(`0x${pending}`) & SIGTERM_BIT) !== 0n;
     },
+    holdMonitor: () => holdMonitor(id),
     openFiles: () => openFileNamesOf(pid),
     freeze: (done) => freeze(id, done),
     thaw: () => thaw(id),
