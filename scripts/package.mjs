@@ -17,6 +17,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
+import { buildSync } from 'esbuild';
 import { LIBRARY_DEPENDS, unmetNeeds } from './package/libraries.mjs';
 import { copyNode, RUNTIME } from './package/node.mjs';
 
@@ -26,6 +27,9 @@ const MAINTAINER = 'The dwcp authors <maintainers@dwcp.example>';
 const HOME = '/usr/lib/dwcp';
 const DOCS = '/usr/share/doc/dwcp';
 const PROGRAMS = 'native/build/Release';
+const SNAPSHOT = `${HOME}/dist/bundle/everyday.snapshot`;
+/** An older Node refuses a snapshot on a processor with other features than the builder's. */
+const HAS_SNAPSHOT = process.env.DWCP_BUNDLE_THIS_NODE !== '1';
 const NODE_SHEBANG = /^#!.*node(?=\n)/;
 /** What no host needs: source maps, types, the addon's sources, and builds for another C library. */
 const UNNEEDED = /\.map$|\.d\.[cm]?ts$|^native$|-musl$/;
@@ -119,14 +123,34 @@ function finishProgram() {
   if (unmet.length > 0) fail(`a host has only ${LIBRARY_DEPENDS}, but:\n  ${unmet.join('\n  ')}`);
 }
 
-/** Replaces the checkout's code cache by one for the package's own Node. */
+/** Replaces the checkout's code cache by one for the package's own Node, and adds the snapshot. */
 function compileCommand() {
+  const entry = join(stage, 'snapshot-entry.cjs');
+  buildSync({
+    entryPoints: [join(root, 'scripts/package/snapshot-entry.mjs')],
+    outfile: entry,
+    bundle: true,
+    platform: 'node',
+    define: { 'import.meta.url': `"file://${HOME}/dist/src/cli/bundle-loader.js"` },
+  });
   const script = join(stage, HOME, 'scripts/code-cache.mjs');
-  execFileSync(join(stage, files.node), [script], { stdio: 'pipe' });
+  const snapshotArgs = HAS_SNAPSHOT ? [stage, entry, join(stage, SNAPSHOT)] : [];
+  execFileSync(join(stage, files.node), [script, ...snapshotArgs], { stdio: 'pipe' });
+  rmSync(entry);
+}
+
+/** From its snapshot, an everyday command takes less time than Node alone needs to start. */
+function commandScript() {
+  const command = `${files.program} "$@"`;
+  const shortcut = `case \${1-} in
+  host | migrate | status | vm) exec ${files.node} --snapshot-blob ${SNAPSHOT} ${command} ;;
+esac
+`;
+  return `#!/bin/sh\n${HAS_SNAPSHOT ? shortcut : ''}exec ${files.node} ${command}\n`;
 }
 
 function addSystemFiles() {
-  write('/usr/bin/dwcp', `#!/bin/sh\nexec ${files.node} ${files.program} "$@"\n`, 0o755);
+  write('/usr/bin/dwcp', commandScript(), 0o755);
   for (const [path, text] of Object.entries(units))
     write(`${PACKAGED_UNIT_DIRECTORY}/${path}`, text);
   write('/usr/share/bash-completion/completions/dwcp', COMPLETION_SCRIPTS.bash);

@@ -11,6 +11,8 @@ grpcurl -import-path /usr/lib/dwcp/proto -proto admin.proto -cacert /etc/dwcp/ca
 \`\`\`
 
 - A caller needs the host's own certificate, or that of an [operator](../how-to/certificates.md). Either may make every call.
+- With \`/etc/dwcp/agent.yaml\`, the command starts faster through a private socket in \`/run/dwcp-admin\`. Only the agent's own user can open it, and
+  its calls count as made with the host's certificate.
 - The server's name is the host's name. A certificate from 0.3.0 lacks it until it is [renewed](../how-to/certificates.md).
 - A refused call has the status \`FAILED_PRECONDITION\`. Its trailer \`dwcp-error-bin\` is JSON with the [code](errors.md), message and hint.
 - An agent ignores fields that it does not know, and answers an unknown call with \`UNIMPLEMENTED\`.`;

@@ -1,7 +1,7 @@
 // The reference of commands, made from the same declarations as `dwcp --help`.
 import { Command } from 'commander';
 import { addConnectionOptions } from '../../dist/src/cli/agent-connection.js';
-import { buildProgram } from '../../dist/src/cli/main.js';
+import { buildProgram } from '../../dist/src/cli/program.js';
 
 const INTRODUCTION = `\`dwcp COMMAND -h\` also prints an example.
 

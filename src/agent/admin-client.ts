@@ -3,7 +3,6 @@
  * `DwcpError`.
  */
 
-import { Client, type ServiceError } from '@grpc/grpc-js';
 import { type Encodable, omitEmpty } from '../actors/admin-wire/messages.ts';
 import {
   migrateRequestToWire,
@@ -25,7 +24,6 @@ import type {
   MigrationStatus,
   MoveCheck,
 } from '../api.ts';
-import type { NodeIdentity } from '../identity/authority.ts';
 import type { DefinedDomain, DomainOptions } from '../ports/domains.ts';
 import type {
   GroupMoves,
@@ -35,17 +33,20 @@ import type {
   PlanGoal,
   VmRules,
 } from '../ports/placement.ts';
+import type { Backup, RestoreReport } from '../ports/recovery.ts';
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
-import { formatAddress } from '../util/input/address.ts';
-import { downloadBackup, uploadBackup } from './admin/backup.ts';
-import { fromGrpcError } from './admin/error.ts';
+import { DwcpError } from '../util/errors.ts';
+import { type AdminCall, type AdminChannel, lazyChannel } from './admin/channel.ts';
 import { membersFromWire } from './admin/group-wire.ts';
+import type { GrpcChannelOptions } from './admin/grpc-channel.ts';
 import { refuseIgnoredOptions, refuseIgnoredPlanOptions } from './admin/known-options.ts';
 import {
   adminMethods,
+  BACKUP_PART_BYTES,
+  type MethodName,
   type Request,
   type Response,
   type UnaryMethodName,
@@ -58,7 +59,6 @@ import {
 } from './admin/plan-wire.ts';
 import type { RecoveryAnswer, RecoveryRequest } from './admin/recovery.ts';
 import { type AgentStatus, guestFromWire, statusFromWire } from './admin/status-wire.ts';
-import { clientCredentials } from './admin/tls.ts';
 import type { ClusterVm } from './inventory.ts';
 
 const CALL_TIMEOUT_MS = 30_000;
@@ -67,37 +67,12 @@ const LIVENESS_PROBE_INTERVAL_MS = 10_000;
 const SLOW_CALL_TIMEOUT_MS = SLOW_PROCESS_WAIT_MS_MAX + 120_000;
 /** A restore or a confirmation may write thousands of definitions. The agent bounds each write. */
 const RESTORE_OR_CONFIRM_TIMEOUT_MS = 600_000;
-/**
- * The size limit of a reply. gRPC's default of 4 MiB is too small, because lists grow with the
- * cluster.
- */
-const REPLY_BYTES_MAX = 256 * 2 ** 20;
-
-export interface AdminClientOptions {
-  readonly address: HostPort;
-  readonly identity: NodeIdentity;
-  /**
-   * The host name that the agent's certificate must have. Null accepts any certificate from our CA.
-   */
-  readonly expectedNode: string | null;
-}
 
 export class AdminClient {
-  readonly #client: Client;
-  readonly #address: string;
+  readonly #channel: AdminChannel;
 
-  constructor(options: AdminClientOptions) {
-    this.#address = formatAddress(options.address);
-    this.#client = new Client(
-      this.#address,
-      clientCredentials(options.identity, options.expectedNode),
-      {
-        // The credentials check the node id. Older certificates have no DNS name.
-        'grpc.ssl_target_name_override': 'dwcp',
-        'grpc.max_receive_message_length': REPLY_BYTES_MAX,
-        'grpc.enable_channelz': 0,
-      },
-    );
+  constructor(to: GrpcChannelOptions | AdminChannel) {
+    this.#channel = 'call' in to ? to : lazyChannel(() => openGrpcChannel(to));
   }
 
   async status(): Promise<AgentStatus> {
@@ -257,16 +232,25 @@ export class AdminClient {
     const timeoutMs = ['restore', 'confirm'].includes(order.type)
       ? RESTORE_OR_CONFIRM_TIMEOUT_MS
       : CALL_TIMEOUT_MS;
-    const deadline = Date.now() + timeoutMs;
-    try {
-      if (order.type === 'backup') return (await downloadBackup(this.#client, deadline)) as never;
-      if (order.type === 'restore')
-        return (await uploadBackup(this.#client, order.text, deadline)) as never;
-    } catch (error) {
-      throw fromGrpcError(error as ServiceError, this.#address);
-    }
+    if (order.type === 'backup') return (await this.#downloadBackup(timeoutMs)) as never;
+    if (order.type === 'restore') return (await this.#uploadBackup(order.text, timeoutMs)) as never;
     const request = { json: JSON.stringify(order) };
     return JSON.parse((await this.call('orderRecovery', request, timeoutMs)).json);
+  }
+
+  async #downloadBackup(timeoutMs: number): Promise<Backup> {
+    const parts: Response<'backup'>[] = [];
+    await this.#stream('backup', [{}], (part) => parts.push(part), { timeoutMs });
+    const text = Buffer.concat(parts.map(({ data }) => Buffer.from(data))).toString();
+    return { text, ...JSON.parse(parts.at(-1)?.summaryJson ?? '') };
+  }
+
+  async #uploadBackup(text: string, timeoutMs: number): Promise<RestoreReport> {
+    const bytes = Buffer.from(text);
+    const parts = Array.from({ length: Math.ceil(bytes.length / BACKUP_PART_BYTES) }, (_, at) => ({
+      data: bytes.subarray(at * BACKUP_PART_BYTES, (at + 1) * BACKUP_PART_BYTES),
+    }));
+    return JSON.parse((await this.#ask('restore', parts, { timeoutMs })).json);
   }
 
   async plans(): Promise<readonly Plan[]> {
@@ -316,40 +300,27 @@ export class AdminClient {
     guest: string,
     options: MigrateOptions,
   ): Promise<Encodable<Request<'migrate'>>> {
-    const agent = `the agent at ${this.#address}`;
-    await refuseIgnoredOptions(options, agent, () => this.call('listMigrateOptions', {}));
+    await refuseIgnoredOptions(options, 'the agent', () => this.call('listMigrateOptions', {}));
     return migrateRequestToWire(guest, options);
   }
 
-  #followMigration<M extends 'migrate' | 'migrateHeld' | 'cutover'>(
+  async #followMigration<M extends 'migrate' | 'migrateHeld' | 'cutover'>(
     method: M,
     request: Encodable<Request<M>>,
     onProgress: (progress: MigrationProgress) => void,
     signal?: AbortSignal,
   ): Promise<MigrationReceipt> {
-    const { path, requestSerialize, responseDeserialize } = adminMethods[method];
-    const stream = this.#client.makeServerStreamRequest(
-      path,
-      requestSerialize,
-      responseDeserialize,
-      request,
-    );
-    signal?.addEventListener('abort', () => stream.cancel());
-    return new Promise((resolve, reject) => {
-      let receipt: MigrationReceipt | null = null;
-      stream.on('data', (event: Response<M>) => {
-        if (event.progress) onProgress(progressFromWire(event.progress));
-        if (event.receipt) receipt = receiptFromWire(event.receipt);
-      });
-      stream.on('error', (error: ServiceError) => reject(fromGrpcError(error, this.#address)));
-      stream.on('end', () => {
-        if (receipt !== null) resolve(receipt);
-      });
-    });
+    let receipt: MigrationReceipt | null = null;
+    const onEvent = (event: Response<M>): void => {
+      if (event.progress) onProgress(progressFromWire(event.progress));
+      if (event.receipt) receipt = receiptFromWire(event.receipt);
+    };
+    await this.#stream(method, [request], onEvent, { signal });
+    return receipt ?? failWithoutAnswer(method);
   }
 
   close(): void {
-    this.#client.close();
+    this.#channel.close();
   }
 
   /** Waits for a VM to start or exit, for as long as the agent answers other calls. */
@@ -371,21 +342,47 @@ export class AdminClient {
     timeoutMs: number = CALL_TIMEOUT_MS,
     signal?: AbortSignal,
   ): Promise<Response<M>> {
-    const { path, requestSerialize, responseDeserialize } = adminMethods[method];
-    const deadline = Date.now() + timeoutMs;
-    return new Promise((resolve, reject) => {
-      const call = this.#client.makeUnaryRequest(
-        path,
-        requestSerialize,
-        responseDeserialize,
-        request,
-        { deadline },
-        (error, value) => {
-          if (error !== null) reject(signal?.reason ?? fromGrpcError(error, this.#address));
-          else if (value !== undefined) resolve(value);
-        },
-      );
-      signal?.addEventListener('abort', () => call.cancel());
+    return this.#ask(method, [request], { timeoutMs, signal });
+  }
+
+  /** For a method with one response. */
+  async #ask<M extends MethodName>(
+    method: M,
+    requests: readonly Encodable<Request<M>>[],
+    limits: CallLimits,
+  ): Promise<Response<M>> {
+    const responses: Response<M>[] = [];
+    await this.#stream(method, requests, (response) => responses.push(response), limits).catch(
+      (error) => Promise.reject(limits.signal?.reason ?? error),
+    );
+    return responses[0] ?? failWithoutAnswer(method);
+  }
+
+  #stream<M extends MethodName>(
+    method: M,
+    requests: readonly Encodable<Request<M>>[],
+    onResponse: (response: Response<M>) => void,
+    limits: CallLimits,
+  ): Promise<void> {
+    const { requestSerialize, responseDeserialize } = adminMethods[method];
+    return this.#channel.call({
+      method,
+      requests: requests.map(requestSerialize),
+      onResponse: (message) => onResponse(responseDeserialize(message)),
+      ...limits,
     });
   }
+}
+
+type CallLimits = Pick<AdminCall, 'timeoutMs' | 'signal'>;
+
+async function openGrpcChannel(options: GrpcChannelOptions): Promise<AdminChannel> {
+  const { GrpcChannel } = await import('./admin/grpc-channel.ts');
+  return new GrpcChannel(options);
+}
+
+function failWithoutAnswer(method: MethodName): never {
+  throw new DwcpError('ERR_DWCP_PROTOCOL', `the agent ended the call ${method} without an answer`, {
+    hint: "See that agent's log for the cause.",
+  });
 }

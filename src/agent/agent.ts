@@ -25,6 +25,8 @@ export interface AgentDependencies {
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
   readonly logger: Logger;
   readonly rejoin?: () => void;
+  /** Where this host's own commands connect without TLS. */
+  readonly localSocket?: string | null;
 }
 
 export interface RunningAgent {
@@ -79,6 +81,7 @@ export async function runAgent(
       makeGuest,
       openPage,
       rejoin: dependencies.rejoin,
+      localSocket: dependencies.localSocket,
     };
     admin = await startAdminService({
       node,

@@ -1,5 +1,6 @@
 /** Finds the agent's configuration file, for a command and for `startAgent`. */
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { DwcpError } from '../util/errors.ts';
 
 export const DEFAULT_CONFIG_FILE = '/etc/dwcp/agent.yaml';
@@ -22,4 +23,14 @@ export function requireConfigFile(givenPath: string | undefined): string {
   throw new DwcpError('ERR_DWCP_USAGE', `this host has no ${DEFAULT_CONFIG_FILE}`, {
     hint: 'Set it up with "dwcp init" or "dwcp join TOKEN", or name its configuration file with --config or DWCP_CONFIG.',
   });
+}
+
+/**
+ * The local socket of the agent that has the default configuration, or null for any other. Agents in
+ * several mount namespaces may share /run, so the inode of their directory tells them apart.
+ */
+export function localSocketOf(configFile: string): string | null {
+  if (configFile !== DEFAULT_CONFIG_FILE || !existsSync(configFile)) return null;
+  const { dev, ino } = statSync(dirname(configFile), { bigint: true });
+  return `/run/dwcp-admin/${dev}-${ino}`;
 }

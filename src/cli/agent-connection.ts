@@ -3,9 +3,15 @@
  * address and certificate.
  */
 import type { Command } from 'commander';
+import { type AdminChannel, lazyChannel } from '../agent/admin/channel.ts';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
-import { CONFIG_DEFAULT_HELP, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
+import {
+  CONFIG_DEFAULT_HELP,
+  DEFAULT_CONFIG_FILE,
+  findConfigFile,
+  localSocketOf,
+} from '../agent/config-file.ts';
 import { NoAgentError } from '../agent/no-agent-error.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { Address } from '../util/input/address.ts';
@@ -62,6 +68,29 @@ async function connect(
   options: ConnectionOptions,
   configFile: string | null,
 ): Promise<AdminClient> {
+  const { AdminClient } = await import('../agent/admin-client.ts');
+  const socket = asksOwnAgent(options) ? findLocalSocket(configFile) : null;
+  if (socket === null) return new AdminClient(await openAdminPort(options, configFile));
+  const { LocalChannel } = await import('../agent/admin/local-channel.ts');
+  const adminPort = lazyChannel(() => openAdminPort(options, configFile));
+  return new AdminClient(new LocalChannel(socket, adminPort));
+}
+
+/** The build and the tests set the variable, to reach a stand-in for an agent. */
+function findLocalSocket(configFile: string | null): string | null {
+  return process.env['DWCP_LOCAL_SOCKET'] ?? (configFile && localSocketOf(configFile));
+}
+
+/** False if an option or a variable names another agent or certificate than the configuration does. */
+function asksOwnAgent({ agent, cert, key, ca }: ConnectionOptions): boolean {
+  const isOverride = (name: string): boolean => /^DWCP_(?:ID$|IDENTITY_|ADMIN_)/.test(name);
+  return (agent ?? cert ?? key ?? ca) === undefined && !Object.keys(process.env).some(isOverride);
+}
+
+async function openAdminPort(
+  options: ConnectionOptions,
+  configFile: string | null,
+): Promise<AdminChannel> {
   const { cert, key, ca } = options;
   const { loadConnectionConfig } = await import('../agent/config-connection.ts');
   const config =
@@ -87,9 +116,9 @@ async function connect(
     options.agent === undefined
       ? (config?.admin.listen ?? { host: '127.0.0.1', port: 7002 })
       : await parseAddress('--agent', options.agent);
-  const { AdminClient } = await import('../agent/admin-client.ts');
+  const { GrpcChannel } = await import('../agent/admin/grpc-channel.ts');
   const { loadNode } = await import('../identity/files.ts');
-  return new AdminClient({
+  return new GrpcChannel({
     address: adminAddress,
     identity: loadNode(identityFiles),
     expectedNode: config?.id ?? null,

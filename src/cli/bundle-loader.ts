@@ -11,7 +11,7 @@ const BUNDLE_URL = new URL('../../bundle/', import.meta.url);
 const BUNDLE = fileURLToPath(BUNDLE_URL);
 const requireOutside = createRequire(BUNDLE_URL);
 // An import of node:fs would load its promises and streams too.
-const { existsSync, readFileSync }: typeof import('node:fs') = requireOutside('node:fs');
+const fs: typeof import('node:fs') = requireOutside('node:fs');
 
 export const CODE_CACHE: string = `${BUNDLE}cache/${process.version}-${process.arch}/`;
 
@@ -34,10 +34,10 @@ function requireFromBundle(name: string): unknown {
 
 function runFile(name: string): BundleFile {
   const cache = CODE_CACHE + name;
-  const script = new Script(readFileSync(BUNDLE + name, 'utf8'), {
+  const script = new Script(fs.readFileSync(BUNDLE + name, 'utf8'), {
     // The cache keeps this name, so it must not be a path on the machine that built it.
     filename: `dwcp:bundle${name.slice(1)}`,
-    cachedData: existsSync(cache) ? readFileSync(cache) : undefined,
+    cachedData: fs.existsSync(cache) ? fs.readFileSync(cache) : undefined,
   });
   const file = { script, exports: {} };
   script.runInThisContext()(file, requireFromBundle, BUNDLE_URL);

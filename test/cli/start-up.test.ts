@@ -1,11 +1,14 @@
 /** Guards the start-up time of commands without timing them: by what they load. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { promisify } from 'node:util';
 import { stringify } from 'yaml';
+import { toGrpcFailure } from '../../src/agent/admin/error.ts';
+import { startLocalServer } from '../../src/agent/admin/local-server.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { checkout } from '../tidy/source-file.ts';
@@ -28,25 +31,31 @@ const identity = saveNodeIdentity(directory, await issueNodeIdentity(await creat
 const listen = '127.0.0.1:0';
 writeFileSync(config, stringify({ id: 'a', listen, admin: { listen }, dataDir: '.', identity }));
 
-function loadedBy(args: readonly string[]): { files: [string, boolean?][]; outside: string[] } {
+const localSocket = join(directory, 'run/socket');
+after(
+  await startLocalServer(localSocket, (_name, _call, reply) => reply(toGrpcFailure('a stand-in'))),
+);
+
+async function loadedBy(
+  args: readonly string[],
+  isLocal = false,
+): Promise<{ files: [string, boolean?][]; outside: string[] }> {
   const nodeArgs = ['--input-type=module', '--eval', PROGRAM, '--', ...args];
-  const options = { cwd: checkout, env: { DWCP_CONFIG: config }, stdio: 'pipe' } as const;
-  const lines = String(execFileSync(process.execPath, nodeArgs, options))
-    .trim()
-    .split('\n');
-  return JSON.parse(lines.at(-1) ?? '');
+  const env = { DWCP_CONFIG: config, ...(isLocal && { DWCP_LOCAL_SOCKET: localSocket }) };
+  const { stdout } = await promisify(execFile)(process.execPath, nodeArgs, { cwd: checkout, env });
+  return JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
 }
 
 const BUDGETS = [
   { args: ['--help'], kibMax: 450 },
   { args: ['status'], kibMax: 1900 },
-  { args: ['vm', 'list'], kibMax: 1900 },
+  { args: ['vm', 'list'], kibMax: 950, isLocal: true },
   { args: ['completion', 'bash', 'migrate', ''], kibMax: 1900 },
 ];
 
-for (const { args, kibMax } of BUDGETS) {
-  test(`dwcp ${args.join(' ')} loads at most ${kibMax} KiB of code, all from the code cache`, () => {
-    const { files, outside } = loadedBy(args);
+for (const { args, kibMax, isLocal } of BUDGETS) {
+  test(`dwcp ${args.join(' ')}${isLocal ? ' through the local socket' : ''} loads at most ${kibMax} KiB of code, all from the code cache`, async () => {
+    const { files, outside } = await loadedBy(args, isLocal);
     assert.deepEqual(outside, []);
     assert.deepEqual(
       files.filter(([, isCacheRejected]) => isCacheRejected !== false),
@@ -58,8 +67,8 @@ for (const { args, kibMax } of BUDGETS) {
   });
 }
 
-test('the code cache has what an agent precompiles', () => {
-  const { files } = loadedBy(['agent', '--config', '/dev/null']);
+test('the code cache has what an agent precompiles', async () => {
+  const { files } = await loadedBy(['agent', '--config', '/dev/null']);
   // The files that it shares with other commands are cached for those, under other flags.
   const missed = files.filter(([, isCacheRejected]) => isCacheRejected !== false);
   assert.ok(missed.length < files.length / 4, `${missed.length} of ${files.length} files`);

@@ -9,7 +9,7 @@ import type { Command } from 'commander';
 import { leafPaths } from '../../src/agent/config-document.ts';
 import { agentConfigSchema } from '../../src/agent/config-schema.ts';
 import { collectAgentMetrics } from '../../src/agent/metrics.ts';
-import { buildProgram } from '../../src/cli/main.ts';
+import { buildProgram } from '../../src/cli/program.ts';
 import { FakeNode } from '../agent/fake-node.ts';
 
 interface Withdrawal {

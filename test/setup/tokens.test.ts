@@ -7,7 +7,7 @@ import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
 import { completionCandidates } from '../../src/cli/completion.ts';
-import { buildProgram } from '../../src/cli/main.ts';
+import { buildProgram } from '../../src/cli/program.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveAuthority } from '../../src/identity/files.ts';
 import {

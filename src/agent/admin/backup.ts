@@ -3,21 +3,19 @@
  * would hold up the agent's event loop.
  */
 import { Readable, type Writable } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
 import { StringDecoder } from 'node:string_decoder';
-import type { Client, ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
+import type { ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { admin } from '#wire';
 import type { Encodable } from '../../actors/admin-wire/messages.ts';
 import { awaitOwnEventLoopTurn } from '../../hypervisors/host/own-turn.ts';
-import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
+import type { ClusterRecovery } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { adminMethods } from './methods.ts';
+import { BACKUP_PART_BYTES } from './methods.ts';
 
 type BackupPart = Encodable<admin.BackupPart>;
 type BackupCall = ServerWritableStream<object, BackupPart>;
 type RestoreCall = ServerReadableStream<admin.BackupPart, object>;
 
-const BACKUP_PART_BYTES = 256 << 10;
 /** The quota of definitions, with room for their indentation. */
 const BACKUP_BYTES_MAX = 384 * 2 ** 20;
 
@@ -64,36 +62,5 @@ function backupTooLargeError(): DwcpError {
   const what = `cannot restore the backup: it is larger than ${BACKUP_BYTES_MAX / 2 ** 20} MiB`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Nothing was changed. Use a file as "dwcp backup" wrote it.',
-  });
-}
-
-/** The command's side. It rejects with gRPC's error, and so does `uploadBackup`. */
-export async function downloadBackup(client: Client, deadline: number): Promise<Backup> {
-  const { path, requestSerialize: write, responseDeserialize: read } = adminMethods.backup;
-  const parts: Uint8Array[] = [];
-  let summary = '';
-  for await (const part of client.makeServerStreamRequest(path, write, read, {}, { deadline })) {
-    if (part.data.length > 0) parts.push(part.data);
-    summary = part.summaryJson;
-  }
-  return { text: Buffer.concat(parts).toString(), ...JSON.parse(summary) };
-}
-
-export function uploadBackup(
-  client: Client,
-  text: string,
-  deadline: number,
-): Promise<RestoreReport> {
-  const { path, requestSerialize: write, responseDeserialize: read } = adminMethods.restore;
-  const bytes = Buffer.from(text);
-  const parts = Array.from({ length: Math.ceil(bytes.length / BACKUP_PART_BYTES) }, (_, at) => ({
-    data: bytes.subarray(at * BACKUP_PART_BYTES, (at + 1) * BACKUP_PART_BYTES),
-  }));
-  return new Promise((resolve, reject) => {
-    const call = client.makeClientStreamRequest(path, write, read, { deadline }, (error, reply) =>
-      reply && error === null ? resolve(JSON.parse(reply.json)) : reject(error),
-    );
-    // The answer says why an upload ended early.
-    pipeline(Readable.from(parts), call as Writable).catch(() => {});
   });
 }

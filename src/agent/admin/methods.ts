@@ -2,6 +2,15 @@
 import { type AdminRpcs, adminRpcs } from '#wire';
 import { decode, type Encodable, encode } from '../../actors/admin-wire/messages.ts';
 
+/**
+ * `OrderRecovery` takes a whole backup in one request. And an oversized VM definition so
+ * reaches the validation that reports its real limit.
+ */
+export const REQUEST_BYTES_MAX: number = 128 * 2 ** 20;
+
+/** A backup travels in parts of about this size, in both directions. */
+export const BACKUP_PART_BYTES: number = 256 << 10;
+
 /** The name of an RPC, with a small first letter. */
 export type MethodName = keyof AdminRpcs;
 export type Request<M extends MethodName> = AdminRpcs[M]['request'];

@@ -1,15 +1,11 @@
 /**
- * The agent's gRPC admin server. It requires mutual TLS 1.3, and accepts only this host's
- * certificate and those of configured operators.
+ * The agent's admin service. Its gRPC server requires mutual TLS 1.3, and accepts only this host's
+ * certificate and those of configured operators. The local socket leads to the same handlers.
  */
 
 import { X509Certificate } from 'node:crypto';
-import {
-  Server,
-  type ServerUnaryCall,
-  type sendUnaryData,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js';
+import { Server, type ServerUnaryCall, type UntypedServiceImplementation } from '@grpc/grpc-js';
+import type { Credentials } from '../../identity/credentials.ts';
 import { nodeIdOf } from '../../identity/node-id.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
@@ -20,18 +16,14 @@ import { requestLog } from '../log/requests.ts';
 import { toGrpcFailure } from './error.ts';
 import { attributeRequest } from './events.ts';
 import { adminHandlers, type Handler, type HandlerOptions, VM_ACTIONS } from './handlers.ts';
-import { adminMethods, type MethodName } from './methods.ts';
+import { type CallAnswerer, startLocalServer } from './local-server.ts';
+import { adminMethods, type MethodName, REQUEST_BYTES_MAX } from './methods.ts';
 import { AdminServerCredentials } from './tls.ts';
-
-/**
- * `OrderRecovery` takes a whole backup in one request. And an oversized VM definition so
- * reaches the validation that reports its real limit.
- */
-const REQUEST_BYTES_MAX = 128 * 2 ** 20;
 
 export interface AdminServiceOptions extends HandlerOptions {
   readonly listen: HostPort;
   readonly operators: readonly string[];
+  readonly localSocket?: string | null | undefined;
 }
 
 export interface AdminService {
@@ -41,7 +33,10 @@ export interface AdminService {
 
 export async function startAdminService(options: AdminServiceOptions): Promise<AdminService> {
   const server = new Server({ 'grpc.max_receive_message_length': REQUEST_BYTES_MAX });
-  addHandlers(server, options);
+  const handlers = adminHandlers(options);
+  const answerAs = (identify: CallerIdentifier): CallAnswerer =>
+    authorizingAnswerer(handlers, options, identify);
+  server.addService(adminMethods, grpcHandlers(answerAs(peerCertificate)));
   const { listen } = options;
   const credentials = new AdminServerCredentials(options.credentials);
   const port = await new Promise<number>((resolve, reject) => {
@@ -51,7 +46,13 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
       reject(listenError(listen, error));
     });
   });
-  return { port, close: () => server.forceShutdown() };
+  // Only now, because the port keeps a second agent from taking the socket of the first.
+  const closeLocalServer = await serveLocally(options, answerAs);
+  const close = (): void => {
+    server.forceShutdown();
+    closeLocalServer();
+  };
+  return { port, close };
 }
 
 function listenError(listen: HostPort, cause: Error): DwcpError {
@@ -62,44 +63,75 @@ function listenError(listen: HostPort, cause: Error): DwcpError {
   );
 }
 
-type UnaryCall = ServerUnaryCall<object, object>;
-
-/** Every call is authorized here, so no handler can forget it. */
-function addHandlers(server: Server, options: AdminServiceOptions): void {
-  const handlers = adminHandlers(options);
-  const authorizedHandlers: UntypedServiceImplementation = {};
-  for (const [name, { requestStream, responseStream }] of Object.entries(adminMethods)) {
-    const handle = handlers[name as MethodName] as Handler<object, unknown>;
-    authorizedHandlers[name] = async (call: UnaryCall, reply: sendUnaryData<unknown>) => {
-      const log = requestLog(
-        options.logger,
-        VM_ACTIONS[name as MethodName],
-        requestStream ? {} : call.request,
+/** Without the socket, commands take the admin port and only start more slowly. */
+async function serveLocally(
+  { localSocket, credentials, logger }: AdminServiceOptions,
+  answerAs: (identify: CallerIdentifier) => CallAnswerer,
+): Promise<() => void> {
+  try {
+    if (localSocket)
+      return await startLocalServer(
+        localSocket,
+        answerAs(() => ownCertificate(credentials)),
       );
-      let endAttribution = (): void => {};
-      try {
-        const certificate = certificateOf(call);
-        const operator = authorize(certificate, options);
-        const input = requestStream || responseStream ? call : call.request;
-        endAttribution = attributeRequest(options.node, name as MethodName, input, operator);
-        const value = await handle(input, operator, certificate);
-        // The handler ends its own stream.
-        if (responseStream) return;
-        log?.succeeded(operator);
-        reply(null, value ?? {});
-      } catch (error) {
-        log?.failed(error);
-        if (responseStream) call.emit('error', toGrpcFailure(error));
-        else reply(toGrpcFailure(error));
-      } finally {
-        endAttribution();
-      }
-    };
+  } catch (error) {
+    logger?.info({ err: error }, `cannot listen on ${localSocket}; commands use the admin port`);
   }
-  server.addService(adminMethods, authorizedHandlers);
+  return () => {};
 }
 
-function certificateOf(call: UnaryCall): X509Certificate {
+type UnaryCall = ServerUnaryCall<object, object>;
+/** Returns the certificate of whoever made the call. */
+type CallerIdentifier = (call: UnaryCall) => X509Certificate;
+
+/** Every call is authorized here, so no handler can forget it. */
+function authorizingAnswerer(
+  handlers: ReturnType<typeof adminHandlers>,
+  options: AdminServiceOptions,
+  identify: CallerIdentifier,
+): CallAnswerer {
+  return async (name, anyCall, reply) => {
+    const call = anyCall as UnaryCall;
+    const { requestStream, responseStream } = adminMethods[name];
+    const handle = handlers[name] as Handler<object, unknown>;
+    const log = requestLog(options.logger, VM_ACTIONS[name], requestStream ? {} : call.request);
+    let endAttribution = (): void => {};
+    try {
+      const certificate = identify(call);
+      const operator = authorize(certificate, options);
+      const input = requestStream || responseStream ? call : call.request;
+      endAttribution = attributeRequest(options.node, name, input, operator);
+      const value = await handle(input, operator, certificate);
+      // The handler ends its own stream.
+      if (responseStream) return;
+      log?.succeeded(operator);
+      reply(null, value ?? {});
+    } catch (error) {
+      log?.failed(error);
+      if (responseStream) call.emit('error', toGrpcFailure(error));
+      else reply(toGrpcFailure(error));
+    } finally {
+      endAttribution();
+    }
+  };
+}
+
+function grpcHandlers(answer: CallAnswerer): UntypedServiceImplementation {
+  const names = Object.keys(adminMethods) as MethodName[];
+  return Object.fromEntries(names.map((name) => [name, answer.bind(null, name)]));
+}
+
+/** Refuses an expired one, as TLS does on the admin port. */
+function ownCertificate({ identity }: Credentials): X509Certificate {
+  const certificate = new X509Certificate(identity.certificatePem);
+  if (Date.parse(certificate.validTo) >= Date.now()) return certificate;
+  const what = `the certificate of "${identity.nodeId}" expired on ${certificate.validTo}`;
+  throw new DwcpError('ERR_DWCP_IDENTITY', what, {
+    hint: 'Replace it as docs/how-to/certificates.md describes.',
+  });
+}
+
+function peerCertificate(call: UnaryCall): X509Certificate {
   const certificate = call.getAuthContext().sslPeerCertificate;
   assert(certificate?.raw !== undefined, 'the TLS layer demanded a client certificate');
   return new X509Certificate(certificate.raw);

@@ -4,7 +4,7 @@ import type { Agent, StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { AgentDependencies } from '../agent.ts';
 import { loadAgentConfig } from '../config.ts';
-import { requireConfigFile } from '../config-file.ts';
+import { localSocketOf, requireConfigFile } from '../config-file.ts';
 import type { LogFormat } from '../config-schema.ts';
 import { type GuestFactories, makeGuest } from '../guest-options.ts';
 import { logDestination } from '../log/destination.ts';
@@ -44,7 +44,8 @@ async function launch(
   managedProcess: ManagedAgentProcess | null,
 ): Promise<Agent> {
   const { actors, onStart, onFatal } = options;
-  const config = loadAgentConfig(requireConfigFile(options.config));
+  const configFile = requireConfigFile(options.config);
+  const config = loadAgentConfig(configFile);
   const logger: Logger =
     options.logger ??
     pino(
@@ -57,6 +58,7 @@ async function launch(
       library.startNode({ ...nodeOptions, ...(actors && { actors }), ...(onFatal && { onFatal }) }),
     makeGuest: (kind, name, json) => makeGuest({ library, qemu: config.qemu }, kind, name, json),
     logger,
+    localSocket: localSocketOf(configFile),
     onStart,
     // Ready means that the ports listen. It cannot wait for a quorum, which needs the other hosts.
     onReady: ({ node, adminPort, metricsPort }) => {
