@@ -18,7 +18,17 @@ const OVERLAY_MTIME_SLACK_MS = 60_000;
 const OVERLAYS_MAX = 64;
 /** A directory's time does not change when a header in it is written. */
 const LISTING_CACHE_TTL_MS = 60_000;
-const CACHEABLE_DIRECTORY_AGE_MIN_MS = 3_000;
+/** An image that was just created may have no header yet. */
+const SETTLING_TIME_MS = 3_000;
+
+interface Listing {
+  readonly names: ReadonlySet<string>;
+  readonly images: BackingFileByOverlay;
+  /** The directory's time; null if it had only just changed. */
+  readonly settledModifiedMs: number | null;
+  /** When the listing was first found to be in doubt. */
+  doubtedAtMs?: number;
+}
 
 export async function refuseUnknownOverlays(
   vm: string,
@@ -52,10 +62,7 @@ export async function refuseUnknownOverlays(
 export class RealOverlaySearch implements OverlaySearch {
   readonly #overlaysByVm = new Map<string, readonly DomainOverlay[]>();
   readonly #pendingSearches = new Map<string, readonly string[]>();
-  readonly #listingsByDirectory = new Map<
-    string,
-    { readonly modifiedMs: number; readonly images: BackingFileByOverlay }
-  >();
+  readonly #listingsByDirectory = new Map<string, Listing>();
   #listingsClearedAtMs = 0;
   #isSearching = false;
 
@@ -93,11 +100,18 @@ export class RealOverlaySearch implements OverlaySearch {
     }
     const { mtimeMs: modifiedMs } = await storage.stat(directory);
     const known = this.#listingsByDirectory.get(directory);
-    if (known?.modifiedMs === modifiedMs) return known.images;
-    // An image that was just created may have no header yet.
-    const isListingCacheable = Math.abs(Date.now() - modifiedMs) > CACHEABLE_DIRECTORY_AGE_MIN_MS;
+    if (known?.settledModifiedMs === modifiedMs) return known.images;
+    const names = await storage.readdir(directory);
+    // Every migration touches the directory of its disks, and reading all headers there for each
+    // domain would slow a drain. Only a new name is worth that at once.
+    if (known !== undefined && names.every((name) => known.names.has(name))) {
+      known.doubtedAtMs ??= performance.now();
+      if (performance.now() - known.doubtedAtMs < SETTLING_TIME_MS) return known.images;
+    }
+    const isSettled = Math.abs(Date.now() - modifiedMs) > SETTLING_TIME_MS;
     const images = await listOverlays(directory);
-    if (isListingCacheable) this.#listingsByDirectory.set(directory, { modifiedMs, images });
+    const settledModifiedMs = isSettled ? modifiedMs : null;
+    this.#listingsByDirectory.set(directory, { names: new Set(names), images, settledModifiedMs });
     return images;
   }
 }
