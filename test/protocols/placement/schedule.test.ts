@@ -78,7 +78,7 @@ test('only enough migrations run to fill an uplink; each gets its minimum rate, 
   assert.deepEqual(firstOrders(group(1, 0)), ['v2 0.90']);
 });
 
-test('migrations share a link that carries all of them in two seconds, unless more than memory may travel', () => {
+test('migrations share a link that carries all of them in four seconds, unless more than memory may travel', () => {
   const vms = ['v1', 'v2', 'v3'].map((name) => vm(name, 1));
   const startedAtOnce = (linkGib: number, options: Partial<PlanGoal> = {}): number => {
     const group = cluster([host('a', 9, { vms, links: [link('b', linkGib)] }), host('b', 9)]);
@@ -86,7 +86,7 @@ test('migrations share a link that carries all of them in two seconds, unless mo
     return run.step({ type: 'beat', nowUs: 0, cluster: group }).length;
   };
   assert.deepEqual(
-    [0.9, 1.1, 2].map((linkGib) => startedAtOnce(linkGib)),
+    [0.45, 0.55, 1].map((linkGib) => startedAtOnce(linkGib)),
     [1, 2, 3],
   );
   assert.equal(startedAtOnce(2, { disks: 'auto' }), 1);

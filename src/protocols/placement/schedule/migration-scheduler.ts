@@ -11,7 +11,7 @@ import { type BandwidthDemand, type DemandEstimator, uncontendedBytesPerSec } fr
 import { fairShares, type ShareRequest, sum } from './fair-shares.ts';
 
 /** Migrations share a link if it carries all of them in this time. */
-const SHARED_LINK_TIME_MS_MAX = 2_000;
+const SHARED_LINK_TIME_MS_MAX = 4_000;
 
 export class MigrationScheduler {
   readonly #demandEstimator: DemandEstimator;
