@@ -20,7 +20,7 @@ import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { attempt, call, callEach, runSteps, type Steps } from '../../util/steps.ts';
+import { attempt, call, runSteps, type Steps, startCall } from '../../util/steps.ts';
 import { type AdmittedDomain, admitRunningDomain } from './admission.ts';
 import { IncomingRamAllocator, restrictRestoredRamFileAccess } from './direct/incoming.ts';
 import {
@@ -226,7 +226,10 @@ export class LibvirtHypervisor implements Hypervisor {
       return sharedNvram === undefined ? root : withNvram(root, sharedNvram);
     };
     const admitted = { live: parse(xml), definition: parse(definition) };
-    yield* callEach(Object.values(admitted), this.#host.checkXmlAndFiles);
+    const checks = Object.values(admitted).map((domain) =>
+      startCall<void>((done) => this.#host.checkXmlAndFiles(domain, done)),
+    );
+    for (const check of checks) yield* check;
     return admitted;
   }
 }

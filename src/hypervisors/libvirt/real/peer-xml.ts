@@ -35,6 +35,7 @@ import {
 import { libvirtRootOf } from './installation.ts';
 
 const SKIP_DISK_CHECK_HINT = 'add "devices/disk" to libvirt.allow.unchecked';
+const CONCURRENT_FILE_CHECKS = 8;
 
 export interface PeerXmlSettings extends Pick<QemuSettings, 'network'> {
   readonly libvirt?: LibvirtSettings | undefined;
@@ -111,12 +112,20 @@ export function peerXmlChecks({ libvirt = {}, network }: PeerXmlSettings): PeerX
     return files;
   };
 
+  const checkFile = async ({ path, policy, headers }: NamedFile): Promise<void> => {
+    await checkPathAllowed(path, policy);
+    if (headers !== 'none')
+      await checkQcow2References(path, pathPolicyFor(policy.vm), headers === 'chain');
+  };
+
   const checkXmlAndFiles = (domain: XmlElement, id = idOf(domain)): Promise<void> =>
     refuseOnUnreadableFile(id.name, async () => {
-      for (const { path, policy, headers } of checkXml(domain, id)) {
-        await checkPathAllowed(path, policy);
-        if (headers !== 'none')
-          await checkQcow2References(path, pathPolicyFor(id.name), headers === 'chain');
+      const files = checkXml(domain, id);
+      for (let at = 0; at < files.length; at += CONCURRENT_FILE_CHECKS) {
+        const checks = files.slice(at, at + CONCURRENT_FILE_CHECKS).map(checkFile);
+        // The refusal names the first bad file of the XML, whichever check ends first.
+        void Promise.allSettled(checks);
+        for (const check of checks) await check;
       }
     });
 
