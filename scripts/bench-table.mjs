@@ -35,8 +35,8 @@ function spread(samples, unit) {
   const sorted = samples.map((sample) => sample / unit).sort((a, b) => a - b);
   const half = sorted.length / 2;
   const median = (sorted[Math.ceil(half) - 1] + sorted[Math.floor(half)]) / 2;
-  if (sorted.length === 1) return figure(median);
-  return `${figure(median)} (${figure(sorted[0])} to ${figure(sorted.at(-1))})`;
+  if (sorted.length === 1) return precise(median);
+  return `${precise(median)} (${precise(sorted[0])} to ${precise(sorted.at(-1))})`;
 }
 
 function figure(value) {

@@ -39,6 +39,6 @@ async function mount(client: LabHost, address: string, image: string, port: numb
   await client.sh(`
     [ -e /dev/fuse ] || mknod /dev/fuse c 10 229
     systemd-run --collect --unit storage-${port} \\
-      nbdfuse -o allow_other,uid=${QEMU_UID},gid=${QEMU_UID} ${image} nbd://${address}
+      nbdfuse -o allow_other -o uid=${QEMU_UID} -o gid=${QEMU_UID} ${image} nbd://${address}
     timeout 60 sh -c 'until mountpoint -q ${image}; do sleep 0.05; done'`);
 }
