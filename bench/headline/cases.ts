@@ -90,11 +90,11 @@ export const CASES = {
     {
       work: `a drain of four servers of ${formatBytes(serverBytes)} from one template`,
       guests: [1, 2, 3, 4].map((number) =>
-        debianGuest({ role: lightServer('services', serverBytes, number), layout: 'overlay' }),
+        debianGuest({ role: lightServer('services', serverBytes, number), layout: 'raw' }),
       ),
       link: GIGABIT_WITH_STORAGE,
       order: 'drain to one host',
-      // The four migrations already use as many channels each.
+      // Each of the four migrations has this many channels.
       tunings: { 'best tuning': zstdAtGigabit([1, 2]) },
       limits: [
         limit('time', 'default', 0.3),

@@ -2,15 +2,15 @@
  * Puts shared images behind the network. The server exports each by NBD, and each client mounts
  * that over the image's path. So every read and write crosses the client's link, as with NFS, which
  * a lab of containers cannot have.
+ *
+ * The images must be raw. An export cannot grow, and dwcp would hash all of a backing file that has
+ * a mount of its own, which it does not on NFS.
  */
-import { statSync, truncateSync } from 'node:fs';
 import { type LabHost, QEMU_UID } from '../libvirt/cluster/host.ts';
 
 export const REMOTE_STORAGE_PACKAGES: readonly string[] = ['libnbd-bin', 'fuse3'];
 
 const FIRST_PORT = 10_809;
-/** An export has a fixed size, and an overlay must be able to grow. */
-const OVERLAY_BYTES = 2 ** 30;
 
 export async function withRemoteImages<T>(
   server: LabHost,
@@ -21,7 +21,6 @@ export async function withRemoteImages<T>(
   try {
     for (const [index, image] of images.entries()) {
       const port = FIRST_PORT + index;
-      if (statSync(image).size < OVERLAY_BYTES) truncateSync(image, OVERLAY_BYTES);
       await server.sh(`
         systemd-run --collect --unit storage-${port} --service-type forking qemu-nbd --fork \\
           --persistent --shared 0 --format raw --cache none --port ${port} ${image}`);

@@ -49,9 +49,9 @@ export async function withGuests<T>(stage: Stage, work: () => Promise<T>): Promi
     }
   };
   if (!link.carriesStorage) return await restoreAndWork();
-  const images = guests.flatMap(({ disk }) => [disk?.image ?? [], disk?.base ?? []].flat());
+  const images = guests.flatMap(({ disk }) => disk?.image ?? []);
   const clients = [site.source, site.destination];
-  return await withRemoteImages(site.third, clients, [...new Set(images)], restoreAndWork);
+  return await withRemoteImages(site.third, clients, images, restoreAndWork);
 }
 
 /** Watches the guests during `migrate`, which must bring each to a destination, or resolve with null. */
