@@ -71,9 +71,10 @@ export class LinkCodecSelector {
   pollBandwidthProbe(context: LinkContext): void {
     if (this.#activeProbe === null) return;
     const { probe, startedAtUs } = this.#activeProbe;
-    if (!this.#networkRate.onProbeProgress(probe.progress(), startedAtUs, context.nowUs())) {
+    const roundTripUs = this.#bulk?.pathFacts().rttMinUs;
+    const progress = probe.progress();
+    if (!this.#networkRate.onProbeProgress(progress, startedAtUs, context.nowUs(), roundTripUs))
       return this.#scheduleProbePoll(context);
-    }
     // Pages wait until the probe is closed, so the first of them already get this choice.
     this.#onRateUpdated(context);
     this.#endProbe();

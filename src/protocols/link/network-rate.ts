@@ -10,6 +10,8 @@ const PROBE_COMPLETE_BYTES = PROBE_BYTES * 0.75;
 /** A slow network ends a probe after the first time, and nothing prolongs it beyond the second. */
 const SLOW_NETWORK_PROBE_MIN_US = 60_000;
 const PROBE_DURATION_MAX_US = 250_000;
+/** Until then TCP may still be in its slow start, and any network looks slow. */
+const SLOW_NETWORK_ROUND_TRIPS_MIN = 15;
 const SLOW_RATE_SAMPLES_MIN = 4;
 /** Encoding can hide that a network has become faster, so an unconfirmed rate is probed again. */
 const RATE_TTL_US = 600_000_000;
@@ -40,6 +42,7 @@ export class NetworkRateEstimator {
     { deliveredBytes, rates }: ProbeProgress,
     probeStartUs: number,
     nowUs: number,
+    roundTripUs = 0,
   ): boolean {
     // The earlier half shows TCP's slow start. A traffic shaper lets bursts through at any time, and
     // each burst gives many high rates, so the lower quartile counts.
@@ -49,8 +52,12 @@ export class NetworkRateEstimator {
     const isTimedOut = nowUs - probeStartUs >= PROBE_DURATION_MAX_US;
     if (lowerQuartileRate === undefined) return isComplete || isTimedOut;
     // A busy host may have sent only the first burst so far, so a part never shows a fast network.
+    const slowAfterUs = Math.max(
+      SLOW_NETWORK_PROBE_MIN_US,
+      SLOW_NETWORK_ROUND_TRIPS_MIN * roundTripUs,
+    );
     const isSteadilySlow =
-      nowUs - probeStartUs >= SLOW_NETWORK_PROBE_MIN_US &&
+      nowUs - probeStartUs >= slowAfterUs &&
       recentRates.filter(isSlowerThanEncoder).length >= SLOW_RATE_SAMPLES_MIN;
     const isSlowNetwork =
       isSlowerThanEncoder(lowerQuartileRate) &&

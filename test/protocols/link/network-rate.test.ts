@@ -50,6 +50,15 @@ test('a partial probe can show that the network is slow, but never that it is fa
   assert.deepEqual([after(250), after(250, 2)], ['unknown', 'unknown']);
 });
 
+test('a probe over 10 ms does not take slow start for a slow network', () => {
+  const endsAfter = (nowMs: number): boolean => {
+    const rates = [1, 1.4, 2, 2.8, 4, 5.6, 8, 11].map((rate) => rate * 1e6);
+    const progress = { deliveredBytes: 4e5, rates };
+    return new NetworkRateEstimator().onProbeProgress(progress, 0, nowMs * 1000, 10_000);
+  };
+  assert.deepEqual([60, 149, 150].map(endsAfter), [false, false, true]);
+});
+
 test('a rate is trusted for ten minutes after transfers last confirmed it', () => {
   const network = probed(118);
   assert.ok(network.isRateFresh(9 * MINUTE_US) && !network.isRateFresh(10 * MINUTE_US));
