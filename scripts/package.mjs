@@ -139,11 +139,15 @@ function compileCommand() {
   rmSync(entry);
 }
 
-/** From its snapshot, an everyday command takes less time than Node alone needs to start. */
+/**
+ * From the snapshot, a command takes less time than Node alone needs to start. Those that run other
+ * programs stay out, because Node does not promise that this works after a snapshot.
+ */
 function commandScript() {
   const command = `${files.program} "$@"`;
-  const shortcut = `case \${1-} in
-  host | migrate | status | vm) exec ${files.node} --snapshot-blob ${SNAPSHOT} ${command} ;;
+  const shortcut = `case "\${1-} \${2-}" in
+  'host drain' | 'host list' | 'host restore' | 'migrate '* | 'status '* | 'vm '*)
+    exec ${files.node} --snapshot-blob ${SNAPSHOT} ${command} ;;
 esac
 `;
   return `#!/bin/sh\n${HAS_SNAPSHOT ? shortcut : ''}exec ${files.node} ${command}\n`;
