@@ -120,6 +120,13 @@ void Link::SetMaxBandwidth(uint64_t bytes_per_sec) {
   Kick();
 }
 
+void Link::Expedite(uint64_t transfer_id, uint64_t bytes) {
+  for (auto& sender : senders_) {
+    if (sender->name().id == transfer_id) sender->Expedite(bytes);
+  }
+  Kick();
+}
+
 int Link::Tune(const Tuning& tuning) {
   tuning_ = tuning;
   chunk_bytes_ = tuning.chunk_bytes;
@@ -188,8 +195,15 @@ bool Link::WakeUntunedStreams() {
   return found;
 }
 
+bool Link::HasUrgentChunk(const Stream* stream) {
+  return std::any_of(senders_.begin(), senders_.end(), [stream](const auto& sender) {
+    return sender->is_urgent() && sender->MayPull(stream);
+  });
+}
+
 Buffer* Link::Pull(Stream* stream) {
-  if (!senders_.empty() && bucket_.WaitUs(Engine::NowUs()) > 0) {
+  const bool has_urgent_chunk = HasUrgentChunk(stream);
+  if (!has_urgent_chunk && !senders_.empty() && bucket_.WaitUs(Engine::NowUs()) > 0) {
     throttled_ = true;
     counters_.idle_pulls++;
     return nullptr;
@@ -199,6 +213,7 @@ Buffer* Link::Pull(Stream* stream) {
   bool is_blocked_by_window = false;
   for (size_t tried = 0; tried < senders_.size(); tried++) {
     Sender& sender = *senders_[turn_++ % senders_.size()];
+    if (has_urgent_chunk && !sender.is_urgent()) continue;
     bool reinjected = false;
     Buffer* buffer = sender.Pull(stream, &reinjected);
     if (buffer == nullptr) {
@@ -218,6 +233,8 @@ Buffer* Link::Pull(Stream* stream) {
                   "a chunk was corrupted in this host's memory before it was sent");
     return buffer;
   }
+  // An urgent byte stream may turn out to be empty, and then the others have their turn.
+  if (has_urgent_chunk) Kick();
   if (!is_blocked_by_window) {
     counters_.idle_pulls++;
     starved_pulls_++;

@@ -71,6 +71,8 @@ class Link {
   void Attach(Stream* stream);
   void StreamGone(Stream* stream);
   void SetMaxBandwidth(uint64_t bytes_per_sec);
+  // The transfer's next `bytes` go first, and do not wait for the bandwidth limit, but count for it.
+  void Expedite(uint64_t transfer_id, uint64_t bytes);
   // Applies the settings to every stream, from the next chunk on. Returns 0, or the negative errno
   // of the first socket that rejected them. The other sockets are still changed.
   int Tune(const Tuning& tuning);
@@ -228,6 +230,7 @@ class Link {
   uint64_t starved_pulls_ = 0;  // pulls that found no chunk although the window was open
   bool MayPull();
   bool MayPull(const Stream* stream);
+  bool HasUrgentChunk(const Stream* stream);
   bool WakeUntunedStreams();
   // Whether some transfer is restricted to the oldest stream (Sender::UseOneStream).
   bool HasSingleStreamSender() const;

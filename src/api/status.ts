@@ -80,7 +80,7 @@ export interface MigrationReceipt extends PageClasses {
   /** The VM ran at its destination before all of its memory had arrived. */
   readonly postcopy: boolean;
   readonly totalMs: number;
-  /** The downtime: how long the VM was paused for the switchover. */
+  /** The downtime: how long the VM was paused for the switchover. 0 if it was paused anyway. */
   readonly stoppedMs: number;
   /** The VM was stopped, and still is. Only its files were sent. */
   readonly isStopped?: boolean;

@@ -74,6 +74,7 @@ export interface NativeEngine {
   ): boolean;
   setRdma(link: number, policy: RdmaPolicy, why: string, isZeroCopy: boolean): void;
   setMaxBandwidth(link: number, bytesPerSec: number): void;
+  expedite(link: number, transferId: number, bytes: number): void;
   setCodecPolicy(
     link: number,
     kind: string,

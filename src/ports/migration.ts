@@ -18,6 +18,7 @@ export interface MigrateOptions extends DiskCopyOptions {
   readonly maxDowntimeCeilingMs?: number;
   /**
    * The maximum percentage of CPU time to take from a VM that would not converge otherwise, 0 to 99.
+   * More than 95 is taken for at most a minute.
    * Default: the setting `migrations.throttlePercentMax`, which is 99 unless changed.
    */
   readonly throttlePercentMax?: number;

@@ -163,6 +163,11 @@ export interface BulkLink {
   setRdma(policy: RdmaPolicy, why: string, isZeroCopy?: boolean): void;
   /** Limits the total bandwidth of all that this link sends, at once; 0 is unlimited. */
   setMaxBandwidth(bytesPerSec: number): void;
+  /**
+   * Sends the next `bytes` of each of these open transfers before those of any other, and without
+   * waiting for the bandwidth limit. They count against it, so the others wait longer afterwards.
+   */
+  expedite(transferIds: readonly number[], bytes: number): void;
   /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */
   setCodecPolicy(policy: CodecPolicy): void;
   codecPolicy(): CodecPolicy;

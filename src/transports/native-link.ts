@@ -112,6 +112,10 @@ export class NativeBulkLink implements BulkLink {
     this.#engine.setMaxBandwidth(this.id, bytesPerSec);
   }
 
+  expedite(transferIds: readonly number[], bytes: number): void {
+    for (const transferId of transferIds) this.#engine.expedite(this.id, transferId, bytes);
+  }
+
   setCodecPolicy(policy: CodecPolicy): void {
     setCodecPolicy(this.#engine, this.id, policy);
     this.#codecPolicy = policy;

@@ -155,6 +155,24 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
+  test('an expedited transfer does not wait for the bandwidth limit, and the next one pays for it', async () => {
+    const pair = await pairUp({ streams: 2, chunkBytes: 65536 });
+    try {
+      // At this rate, each of these transfers would take days.
+      pair.source.setMaxBandwidth(10);
+      assertEqualMemory(await transferPages(pair, MIB, () => pair.source.expedite([1], MIB), 1));
+      const { chunksSent } = pair.source.counters();
+      const waiting = transferPages(pair, MIB, () => {}, 2);
+      const urgent = await transferPages(pair, MIB, () => pair.source.expedite([3], MIB), 3);
+      assertEqualMemory(urgent);
+      assert.equal(pair.source.counters().chunksSent, 2 * chunksSent);
+      pair.source.setMaxBandwidth(0);
+      assertEqualMemory(await waiting);
+    } finally {
+      pair.close();
+    }
+  });
+
   test('a sender fails instead of hanging if the receiver does not know the transfer', async () => {
     const pair = await pairUp({ streams: 1 });
     try {

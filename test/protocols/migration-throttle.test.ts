@@ -191,7 +191,7 @@ describe('a source whose VM needs a throttle', () => {
   function throttledWorld(options: Partial<WorldOptions> = {}) {
     const steps: string[] = [];
     const roundsSinceThrottle = (): number =>
-      steps.lastIndexOf('throttle') > steps.lastIndexOf('liftThrottle')
+      steps.lastIndexOf('throttle') > steps.lastIndexOf('easeThrottle')
         ? steps.length - 1 - steps.lastIndexOf('throttle')
         : 0;
     const world = new MigrationWorld({
@@ -206,7 +206,7 @@ describe('a source whose VM needs a throttle', () => {
       }),
       helped: ({ type }) => (type === 'throttle' ? succeeded(undefined) : UNSUPPORTED),
       tamper: (effect) => {
-        if (['round', 'liftThrottle', 'stopAndCopy'].includes(effect.type)) steps.push(effect.type);
+        if (['round', 'easeThrottle', 'stopAndCopy'].includes(effect.type)) steps.push(effect.type);
         if (effect.type === 'help' && effect.help.type === 'throttle') steps.push('throttle');
         if (effect.type === 'earlyDigests') steps.push('compare');
         return [effect];
@@ -224,13 +224,43 @@ describe('a source whose VM needs a throttle', () => {
     assert.deepEqual([world.settledBy, throttledMs > 0, throttledPercent], ['moved', true, 50]);
   });
 
+  it('takes more than 95 % for a minute at most, even within a round, and then gives up', () => {
+    const percents: number[] = [];
+    let isInStrongRound = false;
+    const { world } = throttledWorld({
+      asked: { throttlePercentMax: 99 },
+      roundReport: () => ({
+        sentPages: 25_600,
+        elapsedUs: 3e6,
+        stopped: false,
+        remainingBytes: 1e8,
+      }),
+      tamper: (effect) => {
+        if (effect.type === 'help' && effect.help.type === 'throttle')
+          percents.push(effect.help.percent);
+        if (effect.type === 'round') isInStrongRound = (percents.at(-1) ?? 0) > 95;
+        if (effect.type === 'easeThrottle') percents.push(effect.percent);
+        if (effect.type === 'setTimer' && effect.id === 'throttle')
+          assert.ok(effect.atUs <= world.nowUs + 60e6);
+        return [effect];
+      },
+    });
+    while (!isInStrongRound) assert.ok(world.advance(0));
+    const strongThrottles = percents.length;
+    world.fireTimers();
+    assert.deepEqual(percents.slice(strongThrottles), [95]);
+    while (world.advance(0));
+    assert.deepEqual(percents.slice(strongThrottles), [95]);
+    assert.match(world.source.failure?.message ?? '', /95 %, the most after 60 s above that/);
+  });
+
   it('lifts it while the link is down, also if it was only being applied', () => {
     for (const lastStep of ['throttle', 'round']) {
       const { world, steps } = throttledWorld();
       while (!steps.includes('throttle') || steps.at(-1) !== lastStep) assert.ok(world.advance(0));
       world.linkDown();
       for (let turn = 0; turn < 5; turn += 1) world.advance(0);
-      assert.equal(steps.at(-1), 'liftThrottle');
+      assert.equal(steps.at(-1), 'easeThrottle');
       world.linkUp();
       while (world.advance(0));
       assert.equal(world.settledBy, 'moved');

@@ -37,9 +37,14 @@ test('the time spent on unused memory does not keep a VM from converging on a fa
     remainingBytes: 2 * MIB,
   };
   assert.equal(ladder.decideAfterRound(second).action, 'stopAndCopy');
-  const tooSmallToMeasure = firstRound(MIB, MIB / 2);
+});
+
+test('a small rest is not judged by unused memory either, and a small round corrects that', () => {
+  const ladder = new ConvergenceLadder(LIMITS);
+  assert.equal(ladder.decideAfterRound(firstRound(MIB, MIB / 2)).action, 'round');
+  const second = { ...QUIET, round: 2, sentBytes: MIB / 2, elapsedUs: 5000 };
   assert.equal(
-    new ConvergenceLadder(LIMITS).decideAfterRound(tooSmallToMeasure).action,
+    ladder.decideAfterRound({ ...second, remainingBytes: MIB / 2 }).action,
     'stopAndCopy',
   );
 });

@@ -66,6 +66,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SetKeys>("setKeys"),
                       InstanceMethod<&EngineWrap::SetRdma>("setRdma"),
                       InstanceMethod<&EngineWrap::SetMaxBandwidth>("setMaxBandwidth"),
+                      InstanceMethod<&EngineWrap::Expedite>("expedite"),
                       InstanceMethod<&EngineWrap::SetCodecPolicy>("setCodecPolicy"),
                       InstanceMethod<&EngineWrap::ShareContent>("shareContent"),
                       InstanceMethod<&EngineWrap::ShareDisk>("shareDisk"),
@@ -213,6 +214,12 @@ void EngineWrap::SetRdma(const Napi::CallbackInfo& info) {
 void EngineWrap::SetMaxBandwidth(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) link->SetMaxBandwidth(ToUint64(info, 1));
+}
+
+void EngineWrap::Expedite(const Napi::CallbackInfo& info) {
+  Engine::Guard guard(engine_.get());
+  if (Link* link = engine_->link(Int(info, 0)))
+    link->Expedite(ToUint64(info, 1), ToUint64(info, 2));
 }
 
 void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {

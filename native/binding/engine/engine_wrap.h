@@ -28,6 +28,7 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value SetKeys(const Napi::CallbackInfo& info);
   void SetRdma(const Napi::CallbackInfo& info);
   void SetMaxBandwidth(const Napi::CallbackInfo& info);
+  void Expedite(const Napi::CallbackInfo& info);
   void SetCodecPolicy(const Napi::CallbackInfo& info);
   void ShareContent(const Napi::CallbackInfo& info);
   void ShareDisk(const Napi::CallbackInfo& info);

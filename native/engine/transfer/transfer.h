@@ -70,6 +70,8 @@ class Sender {
   // Whether it has one for this stream of the link.
   bool MayPull(const Stream* stream);
   void LimitOutstanding(uint64_t bytes) { core_.LimitOutstanding(bytes); }
+  void Expedite(uint64_t bytes) { urgent_until_bytes_ = wire_bytes_ + bytes; }
+  bool is_urgent() const { return wire_bytes_ < urgent_until_bytes_; }
   virtual void Tick(uint64_t) {}
   // Unacknowledged bytes that may be waiting for the peer's storage, and so leave the link idle.
   virtual uint64_t waiting_bytes() const { return 0; }
@@ -139,6 +141,7 @@ class Sender {
   std::deque<uint64_t> ready_;  // chunks built ahead that no stream has taken yet
   uint32_t encoding_ = 0;       // workers that build right now
   uint64_t wire_bytes_ = 0;
+  uint64_t urgent_until_bytes_ = 0;
   bool failed_ = false;
   bool retired_ = false;
   bool one_stream_ = false;

@@ -7,8 +7,10 @@ const POLL_INTERVAL_US = 5_000;
 /** The capabilities that libvirt turns on for a migration. It leaves `x-ignore-shared` alone. */
 const CAPABILITIES = ['return-path', 'pause-before-switchover'];
 
-export function setCapabilities(qemu: SimQemu, state: boolean): void {
-  const capabilities = CAPABILITIES.map((capability) => ({ capability, state }));
+/** libvirt turns `switchover-ack` on only if both hosts have it, which older ones do not. */
+export function setCapabilities(qemu: SimQemu, state: boolean, hasAck: boolean = true): void {
+  const names = hasAck ? [...CAPABILITIES, 'switchover-ack'] : CAPABILITIES;
+  const capabilities = names.map((capability) => ({ capability, state }));
   qemu.run('migrate-set-capabilities', { capabilities });
 }
 

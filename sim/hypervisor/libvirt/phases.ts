@@ -53,7 +53,7 @@ export class Phases {
     const fail = (why: string): void => undo(domain, () => done(refusal(why)));
     const migrate = (qemu: SimQemu) => {
       if (job.isAborted) return refusal('operation aborted: canceled by client');
-      setCapabilities(qemu, true);
+      setCapabilities(qemu, true, qemu.simHost.random('libvirt').below(4) > 0);
       return qemu.run('migrate', { uri: qemuUri(parameters) });
     };
     domain.ask(done, migrate, (started) => {

@@ -118,6 +118,12 @@ export class SimBulkLink implements BulkLink {
     this.outbound.setRate(bytesPerSec);
   }
 
+  expedite(transferIds: readonly number[], bytes: number): void {
+    for (const sender of this.outbound.senders)
+      if (transferIds.includes(sender.name.transferId)) sender.expedite(bytes);
+    this.outbound.kick();
+  }
+
   /** The policy enables deltas and references by content. Compression is not simulated. */
   setCodecPolicy(policy: CodecPolicy): void {
     this.#transferHost.codec = policy;

@@ -76,25 +76,31 @@ export class Outbound {
   }
 
   #feed(stream: Carrier): boolean {
+    if (this.senders.some((sender) => sender.isUrgent && this.#sendChunk(sender, stream)))
+      return true;
     if (this.senders.length === 0 || this.#isThrottled()) return false;
     for (let tried = 0; tried < this.senders.length; tried += 1) {
       const sender = this.senders[this.#turn % this.senders.length] as Sending;
       this.#turn += 1;
-      const pulled = sender.pull(stream.id);
-      if (pulled === null) continue;
-      const { staged, reinjected } = pulled;
-      const { frame } = staged;
-      this.#state.counts.chunksSent += 1;
-      if (reinjected) this.#state.counts.chunksReinjected += 1;
-      this.#encrypt(staged, reinjected);
-      const bytes = frame.length + (staged.stamp === null ? 0 : ENCRYPTION_OVERHEAD_BYTES);
-      this.#state.counts.wireBytesSent += bytes;
-      this.#bucket.take(bytes);
-      stream.sendChunk(frame, staged.stamp);
-      return true;
+      if (this.#sendChunk(sender, stream)) return true;
     }
     this.idlePulls += 1;
     return false;
+  }
+
+  #sendChunk(sender: Sending, stream: Carrier): boolean {
+    const pulled = sender.pull(stream.id);
+    if (pulled === null) return false;
+    const { staged, reinjected } = pulled;
+    const { frame } = staged;
+    this.#state.counts.chunksSent += 1;
+    if (reinjected) this.#state.counts.chunksReinjected += 1;
+    this.#encrypt(staged, reinjected);
+    const bytes = frame.length + (staged.stamp === null ? 0 : ENCRYPTION_OVERHEAD_BYTES);
+    this.#state.counts.wireBytesSent += bytes;
+    this.#bucket.take(bytes);
+    stream.sendChunk(frame, staged.stamp);
+    return true;
   }
 
   /**

@@ -85,6 +85,7 @@ export abstract class Sending {
   protected failed = false;
   /** Sent chunks that are not yet released, by sequence. */
   readonly #staged = new Map<number, Staged>();
+  #urgentUntilBytes = 0;
 
   constructor(host: TransferHost, name: ChunkName) {
     this.host = host;
@@ -96,6 +97,14 @@ export abstract class Sending {
     let bytes = 0;
     for (const { frame } of this.#staged.values()) bytes += frame.length;
     return bytes;
+  }
+
+  get isUrgent(): boolean {
+    return this.wireBytes < this.#urgentUntilBytes;
+  }
+
+  expedite(bytes: number): void {
+    this.#urgentUntilBytes = this.wireBytes + bytes;
   }
 
   pull(stream: number): Pulled | null {

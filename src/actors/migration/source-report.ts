@@ -129,7 +129,8 @@ export class SourceReportBuilder {
     nowUs: number,
   ): MigrationReceipt {
     const { parameters, from, to } = this.#options;
-    const { maxDowntimeMs } = this.#machine;
+    const { maxDowntimeMs, staysPaused } = this.#machine;
+    const downtimeMs = staysPaused ? 0 : this.#downtimeMs;
     return {
       migrationId: parameters.migrationId,
       guest: parameters.guestName,
@@ -140,8 +141,8 @@ export class SourceReportBuilder {
       ...this.#machine.throttleTotals,
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
-      stoppedMs: this.#downtimeMs,
-      ...(this.#downtimeMs > maxDowntimeMs && { missedDowntimeLimitMs: maxDowntimeMs }),
+      stoppedMs: downtimeMs,
+      ...(downtimeMs > maxDowntimeMs && { missedDowntimeLimitMs: maxDowntimeMs }),
       cutoverMs: this.#cutoverDurationMs,
       wireBytes: this.#transferCounters.wireBytes,
       rawBytes: this.#transferCounters.rawBytes,

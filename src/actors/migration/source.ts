@@ -16,7 +16,9 @@ import {
   type SourceResult,
   SourceStateMachine,
 } from '../../protocols/migration/source.ts';
+import { isLive } from '../../protocols/migration/types.ts';
 import type { FrozenCopyStatus } from '../../protocols/ownership/claim.ts';
+import { transferIdsOf } from '../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../util/assert.ts';
 import {
   type Completion,
@@ -72,6 +74,11 @@ export type SourceMessage =
   | { readonly type: 'sample' };
 
 const PROGRESS_SAMPLE_INTERVAL_US = 200_000;
+/**
+ * A paused VM waits neither for other migrations on its link, nor for what earlier chunks owe to the
+ * bandwidth limit. This much also covers the pages on their way when a QEMU pauses the VM unasked.
+ */
+const SWITCHOVER_URGENT_BYTES = 16 * 2 ** 20;
 
 type Context = ActorContext<SourceMessage>;
 
@@ -89,6 +96,7 @@ export class SourceSession {
   readonly #cutovers = new PendingCutovers();
   readonly #recordWrites = new OutgoingRecordWrites();
   #outgoing: OutgoingMigration | null = null;
+  #transferIds: readonly number[] = [];
   /** Null while no outgoing migration is open, and if the VM may not be throttled. */
   #writeMeter: WriteMeter | null = null;
   /** The VM's ownership history as last passed to the state machine. */
@@ -361,8 +369,8 @@ export class SourceSession {
       case 'cutoverAnswered':
         this.#publishStatus(context);
         return this.#cutovers.answer(effect.outcome, context);
-      case 'liftThrottle':
-        return context.effect(() => outgoing?.throttle(0, () => {}));
+      case 'easeThrottle':
+        return context.effect(() => outgoing?.throttle(effect.percent, () => {}));
       case 'help': {
         const onConvergenceMeasureApplied = context.completion<void>((outcome) =>
           toInputMessage({ type: 'helped', outcome }),
@@ -383,6 +391,8 @@ export class SourceSession {
         const copied = context.completion<RoundReport>((outcome) =>
           toInputMessage({ type: 'copied', outcome }),
         );
+        const [bulk, transferIds] = [this.#effectRunner.link?.bulk, this.#transferIds];
+        context.effect(() => bulk?.expedite(transferIds, SWITCHOVER_URGENT_BYTES));
         return context.effect(() => requireOpened(outgoing).stopAndCopy(copied));
       }
       case 'flushStorage': {
@@ -468,6 +478,7 @@ export class SourceSession {
       this.#options.parameters,
       negotiatedOptions.endpoint.attempt ?? 0,
     );
+    this.#transferIds = isLive(parameters) ? transferIdsOf(parameters) : [];
     const link = this.#effectRunner.link;
     const onOpened = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',

@@ -252,7 +252,7 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    if (!this.#isClosed) this.#streamCarrier.writeReturn(bytes);
+    this.#runner.send({ type: 'returned', bytes });
   }
 
   /** libvirt's job blocks every change but `virsh edit`, and the destination has the old definition. */
@@ -320,6 +320,13 @@ export class DomainOutgoing implements OutgoingMigration {
         return;
       case 'performed':
         return this.#options.onWritten();
+      case 'writeReturn':
+        return this.#streamCarrier.writeReturn(effect.bytes);
+      case 'measure': {
+        const undeliveredBytes = this.#streamCarrier.counters().waitingBytes;
+        const measurement = { nowUs: domain.host.clock.nowUs(), undeliveredBytes };
+        return this.#runner.send({ type: 'measured', measurement });
+      }
       case 'readToEnd':
         return this.#streamCarrier.readToEnd();
       case 'drain':

@@ -1,6 +1,7 @@
 /**
  * The source's state machine for a domain's migration, from Perform to the freeze. QEMU and libvirt
- * pause the VM themselves. Any other order than this one hangs libvirtd, or runs the VM twice:
+ * pause the VM themselves, once the `SwitchoverGate` lets them. Any other order than this one hangs
+ * libvirtd, or runs the VM twice:
  *
  * 1. Note whether the VM runs, for the agent that may have to resume it.
  * 2. Perform, until it returns. Before that, a broken stream resumes the VM. libvirt calls every
@@ -12,10 +13,11 @@
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
+import { attempt } from '../../util/steps.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../vmm/machine.ts';
+import { SwitchoverGate } from '../vmm/return-path.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
-import type { DrainEffect } from '../vmm/source/drain.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../vmm/source/prepare.ts';
 import {
   requestFailed,
@@ -23,17 +25,25 @@ import {
   type SourceReport,
   vmStillRunningError,
 } from '../vmm/source/requests.ts';
+import {
+  type RoundsTag,
+  StreamRounds,
+  type StreamTransportEffect,
+  type TransportMeasurement,
+} from '../vmm/source/stream-rounds.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
-import { type MigrationInfo, runStateOf } from '../vmm/status.ts';
+import { type MigrationInfo, parseMigrationInfo, runStateOf } from '../vmm/status.ts';
 import type { DomainDisk } from './disks/domain-disks.ts';
 import { unknownOverlayError } from './disks/unknown-overlays.ts';
-import { DomainPrecopyRounds } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
 const PAUSE_POLL_INTERVAL_MS = { min: 10, max: 100 } as const;
 /** QEMU gets through its RAM no faster than this, even if all pages are zero. */
 const QEMU_BYTES_PER_MS_MAX = 20e6;
-const PROGRESS_POLL_INTERVAL_MS = 50;
+/** libvirt passes no events of QEMU on, so only these polls show that a pass has ended. */
+const PROGRESS_POLL_INTERVAL_MS = { min: 5, max: 50 } as const;
+/** The share by which a late poll may lengthen the wait for a pass. */
+const POLL_DELAY_SHARE = 0.05;
 
 /** A request that a phase waits for is tagged with that phase's name. */
 type Phase =
@@ -69,21 +79,26 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 type PauseTag = 'watch' | 'pauseCause' | 'recordingSuspend';
-export type DomainSourceTag = Phase | ThrottleTag | PauseTag | 'sample' | 'lift';
+export type DomainSourceTag = Phase | ThrottleTag | RoundsTag | PauseTag | 'sample' | 'lift';
 type Tag = DomainSourceTag;
-type PendingRequest = 'round' | 'stopAndCopy' | 'freezeForSwitchover';
+/** `StreamRounds` answers a `round`. */
+type PendingRequest = 'stopAndCopy' | 'freezeForSwitchover';
 
 export type DomainSourceInput =
-  | { readonly type: PendingRequest | 'close' }
+  | { readonly type: 'round' | PendingRequest | 'close' }
   | { readonly type: 'throttle'; readonly percent: number }
   | { readonly type: 'drained' }
+  | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
+  /** Bytes of the destination QEMU's return path. */
+  | { readonly type: 'returned'; readonly bytes: Uint8Array }
   /** The stream or the job's connection broke. */
   | { readonly type: 'broke'; readonly error: DwcpError };
 
 export type DomainSourceEffect =
   | SourceReport
   | ThrottleEffect
-  | DrainEffect
+  | StreamTransportEffect
+  | { readonly type: 'writeReturn'; readonly bytes: Uint8Array }
   /** Calls on the job's connection. */
   | { readonly type: 'readState' | 'perform'; readonly tag: Tag }
   | { readonly type: 'recordRunning'; readonly tag: Tag; readonly wasRunning: boolean }
@@ -99,11 +114,13 @@ export class DomainSource {
   readonly #maxDowntimeMs: number;
   readonly #disks: readonly DomainDisk[];
   readonly #phases: PhaseMachine<Phase>;
-  readonly #rounds = new DomainPrecopyRounds();
+  readonly #rounds = new StreamRounds('pages');
+  readonly #gate = new SwitchoverGate();
   readonly #throttle = new VcpuThrottle();
   #pendingRequest: PendingRequest | null = null;
+  /** When the pending request was made, or its drain ended. */
+  #waitingSinceUs = 0;
   #wasRunning = false;
-  #isPausedByMigration = false;
   #blockNodes: unknown = null;
   #failure: DwcpError | null = null;
 
@@ -123,6 +140,7 @@ export class DomainSource {
     if (this.#phases.is('closed')) return [];
     switch (input.type) {
       case 'round':
+        return this.#beginRound(input.nowUs);
       case 'stopAndCopy':
       case 'freezeForSwitchover':
         return this.#beginRequest(input.type, input.nowUs);
@@ -133,8 +151,13 @@ export class DomainSource {
       case 'timer':
         return this.#onTimer(input.tag);
       case 'drained':
-        this.#rounds.onDrained();
-        return this.#pendingRequest === 'round' ? this.#report(input.nowUs) : [];
+        return [...this.#rounds.onDrained(), ...this.#pollProgressSoon(input.nowUs)];
+      case 'measured':
+        return this.#rounds.onMeasurement(input.measurement);
+      case 'returned': {
+        const passed = attempt(() => this.#gate.push(input.bytes));
+        return passed.ok ? writeReturn(passed.value) : this.#fail(passed.error);
+      }
       case 'broke':
       case 'exited':
         return this.#fail(input.error);
@@ -148,6 +171,16 @@ export class DomainSource {
     }
   }
 
+  #beginRound(nowUs: number): Effects {
+    if (this.#failure !== null) return [requestFailed('round', this.#failure)];
+    return [...this.#startOnce(), ...this.#rounds.begin(nowUs), ...this.#pollProgressSoon(nowUs)];
+  }
+
+  #startOnce(): Effects {
+    if (!this.#phases.is('ready')) return [];
+    return this.#enter('checking', { type: 'readState', tag: 'checking' });
+  }
+
   #beginRequest(request: PendingRequest, nowUs: number): Effects {
     if (this.#failure !== null) return [requestFailed(request, this.#failure)];
     this.#pendingRequest = request;
@@ -155,15 +188,13 @@ export class DomainSource {
       return this.#disks.every(({ isReadOnly }) => isReadOnly)
         ? this.#freeze()
         : this.#checkDisks();
-    this.#rounds.begin(nowUs);
-    if (this.#phases.is('ready'))
-      return this.#enter('checking', { type: 'readState', tag: 'checking' });
-    if (this.#phases.is('performed')) return this.#report(nowUs);
-    if (request === 'round') return this.#isPausedByMigration ? this.#report(nowUs) : [];
+    this.#waitingSinceUs = nowUs;
+    if (this.#phases.is('performed')) return this.#reportLastCopy(nowUs);
+    const permission = writeReturn(this.#gate.open());
+    if (!this.#phases.is('performing') || this.#rounds.hasQemuPausedVm)
+      return [...permission, ...this.#startOnce()];
     // The throttle stays until the VM is paused: a fast guest refills the link in milliseconds.
-    return this.#isPausedByMigration
-      ? []
-      : [{ type: 'readToEnd' }, setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
+    return [...permission, { type: 'readToEnd' }, setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
   }
 
   /** libvirt's job blocks its own snapshots, but not one that is taken on QEMU's monitor. */
@@ -181,7 +212,7 @@ export class DomainSource {
   #onTimer(tag: Tag): Effects {
     if (tag === 'renewal') return this.#throttle.renew();
     const needsPolls = tag === 'watch' || this.#pendingRequest !== 'stopAndCopy';
-    if (!this.#phases.is('performing') || this.#isPausedByMigration || !needsPolls) return [];
+    if (!this.#phases.is('performing') || this.#rounds.hasQemuPausedVm || !needsPolls) return [];
     return [tag === 'watch' ? { type: 'readState', tag } : execute(tag, 'query-migrate')];
   }
 
@@ -195,31 +226,50 @@ export class DomainSource {
       case 'lift':
         return outcome.ok || !isPerforming ? [] : this.#fail(outcome.error);
       case 'watch':
-        return isPerforming ? this.#onPausePollReply(outcome, nowUs) : [];
+        return isPerforming ? this.#onPausePollReply(outcome) : [];
       case 'pauseCause':
         return outcome.ok && runStateOf(outcome.value) === 'paused' ? this.#onSuspended() : [];
       case 'recordingSuspend':
         return outcome.ok ? [] : this.#fail(outcome.error);
-      case 'sample': {
-        if (!isPerforming) return [];
-        const isInRound = this.#pendingRequest === 'round';
-        const roundEffects = outcome.ok ? this.#rounds.onSample(outcome.value, isInRound) : [];
-        return [...roundEffects, { type: 'setTimer', tag, afterMs: PROGRESS_POLL_INTERVAL_MS }];
-      }
+      case 'roundCounts':
+        return this.#rounds.onCountersReply(outcome);
+      case 'sample':
+        return isPerforming ? [...this.#onSample(outcome), this.#nextProgressPoll(nowUs)] : [];
       default:
         if (!this.#phases.is(tag)) return [];
         return outcome.ok ? this.#advance(outcome.value, nowUs) : this.#fail(outcome.error);
     }
   }
 
+  #onSample(query: Outcome<unknown>): Effects {
+    const info = parseMigrationInfo(query.ok ? query.value : {});
+    // Until QEMU's migration has begun, the answer has no counters.
+    if (info.pass === 0) return [];
+    this.#rounds.info = info;
+    return this.#rounds.onPass(info.pass);
+  }
+
+  #pollProgressSoon(nowUs: number): Effects {
+    if (!this.#rounds.isInRound) return [];
+    this.#waitingSinceUs = nowUs;
+    if (!this.#phases.is('performing')) return [];
+    return [{ type: 'setTimer', tag: 'sample', afterMs: PROGRESS_POLL_INTERVAL_MS.min }];
+  }
+
+  #nextProgressPoll(nowUs: number): Effects[number] {
+    const { min, max } = PROGRESS_POLL_INTERVAL_MS;
+    const delayMs = Math.floor((POLL_DELAY_SHARE * (nowUs - this.#waitingSinceUs)) / 1000);
+    const afterMs = this.#rounds.awaitsPass ? Math.min(max, Math.max(min, delayMs)) : max;
+    return { type: 'setTimer', tag: 'sample', afterMs };
+  }
+
   /** The session must learn of a pause early, because it then gives a broken link less time. */
-  #onPausePollReply(state: Outcome<unknown>, nowUs: number): Effects {
-    this.#isPausedByMigration = state.ok && (state.value as DomainState).pausedBy === 'migration';
-    if (!this.#isPausedByMigration) return [this.#nextPausePoll()];
-    const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
+  #onPausePollReply(state: Outcome<unknown>): Effects {
+    const isPaused = state.ok && (state.value as DomainState).pausedBy === 'migration';
+    if (!isPaused) return [this.#nextPausePoll()];
     // Nothing waits for the answer, because QEMU may give none until its stream has been read.
     const askCause = this.#wasRunning ? [execute<Tag>('pauseCause', 'query-status')] : [];
-    return [{ type: 'readToEnd' }, ...askCause, ...this.#throttle.lift(), ...report];
+    return [...askCause, ...this.#throttle.lift(), ...this.#rounds.onQemuPaused()];
   }
 
   /** A switchover has a run state of its own, so `paused` is an operator's doing. */
@@ -257,22 +307,21 @@ export class DomainSource {
       }
       case 'recordingRunning': {
         // A low limit keeps QEMU copying until dwcp, which knows the link, decides to switch over.
-        const limitMs =
-          this.#pendingRequest === 'round' ? STREAM_DOWNTIME_LIMIT_MS : this.#maxDowntimeMs;
+        const limitMs = this.#rounds.isInRound ? STREAM_DOWNTIME_LIMIT_MS : this.#maxDowntimeMs;
         return this.#enter('limiting', setDowntimeLimit('limiting', limitMs));
       }
       case 'limiting':
         return [
           ...this.#enter('performing', { type: 'perform', tag: 'performing' }),
           this.#nextPausePoll(),
-          { type: 'setTimer', tag: 'sample', afterMs: PROGRESS_POLL_INTERVAL_MS },
+          this.#nextProgressPoll(nowUs),
         ];
       case 'performing':
-        this.#isPausedByMigration = true;
         return [
           ...this.#throttle.lift(),
           ...this.#enter('performed', { type: 'performed' }),
-          ...this.#report(nowUs),
+          ...this.#rounds.onQemuPaused(),
+          ...this.#reportLastCopy(nowUs),
         ];
       case 'listingNodes':
         this.#blockNodes = answer;
@@ -291,12 +340,12 @@ export class DomainSource {
     }
   }
 
-  #report(nowUs: number): Effects {
-    const request = this.#pendingRequest;
-    if (request === null) return [];
+  #reportLastCopy(nowUs: number): Effects {
+    if (this.#pendingRequest === null) return [];
     this.#pendingRequest = null;
-    const report = this.#rounds.report(nowUs, this.#isPausedByMigration);
-    return [requestSucceeded(request, { ...report, staysPaused: !this.#wasRunning })];
+    const delivered = { nowUs, undeliveredBytes: 0 };
+    const report = this.#rounds.buildRoundReport(this.#waitingSinceUs, delivered);
+    return [requestSucceeded('stopAndCopy', { ...report, staysPaused: !this.#wasRunning })];
   }
 
   #enter(phase: Phase, effect: Effects[number]): Effects {
@@ -309,6 +358,7 @@ export class DomainSource {
     if (this.#phases.is('frozen', 'failed')) return [];
     this.#phases.enter('failed');
     this.#failure = error;
+    if (this.#rounds.isInRound) return this.#rounds.fail(error);
     return [
       this.#pendingRequest === null
         ? { type: 'fail', error }
@@ -322,6 +372,10 @@ function lateSuspendError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'It stays paused. Migrate it again.',
   });
+}
+
+function writeReturn(bytes: Uint8Array): Effects {
+  return bytes.length === 0 ? [] : [{ type: 'writeReturn', bytes }];
 }
 
 function setDowntimeLimit(tag: Tag, ms: number): QemuProcessEffect<Tag> {

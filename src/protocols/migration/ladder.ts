@@ -25,6 +25,7 @@ import {
   STALLED_ROUNDS_MAX,
 } from './convergence.ts';
 import { type DirtyBytesTrend, DirtyTrendTracker } from './dirty-trend.ts';
+import { LARGE_ROUND_BYTES, type RoundRateSample, RoundRateTracker } from './round-rate.ts';
 import { type ThrottleAdvice, ThrottlePolicy } from './throttle.ts';
 import type { MeasuredWrites } from './write-load.ts';
 
@@ -52,16 +53,10 @@ export type ConvergenceRemedy =
  * The measurements of one pre-copy round. `ConvergenceLadder` adds the downtime limit and the
  * history of earlier rounds.
  */
-export type RoundMeasurements = Omit<
-  ConvergenceInput,
-  'maxDowntimeMs' | 'trend' | 'emptyRoundMs'
-> & {
-  /** `sentBytes` without the memory that the guest does not use. Only a first round sends that. */
-  readonly dataBytes?: number | undefined;
-  /** What the link carried; default `sentBytes`. */
-  readonly wireBytes?: number | undefined;
-  readonly writes?: MeasuredWrites | undefined;
-};
+export type RoundMeasurements = Omit<ConvergenceInput, 'maxDowntimeMs' | 'trend' | 'emptyRoundMs'> &
+  RoundRateSample & {
+    readonly writes?: MeasuredWrites | undefined;
+  };
 
 export type LadderDecision = {
   readonly reason: string;
@@ -78,16 +73,9 @@ export type LadderDecision = {
  */
 const DOWNTIME_HEADROOM_FACTOR = 1.1;
 
-/** A round must send at least this many bytes for its transfer rate to be meaningful. */
-const RATE_SAMPLE_BYTES_MIN = 2 ** 20;
 /** A single burst is forgotten sooner, so only bursts that recur lead to a throttle. */
 const ROUNDS_AWAITING_CALM_MAX = BURST_MEMORY_ROUNDS + 2;
 const POSTCOPY_STEP_TEXT = 'post-copy';
-
-export type RoundRateSample = Pick<
-  RoundMeasurements,
-  'sentBytes' | 'dataBytes' | 'wireBytes' | 'elapsedUs'
->;
 
 interface PendingConvergenceMeasure {
   readonly help: ConvergenceRemedy;
@@ -106,8 +94,7 @@ export class ConvergenceLadder {
   #throttledRounds = 0;
   readonly #triedMeasureTexts: string[] = [];
   #pendingMeasure: PendingConvergenceMeasure | null = null;
-  /** The rate of the last round that sent enough to measure. */
-  #rateSample: RoundRateSample | null = null;
+  readonly #rates = new RoundRateTracker();
   #emptyRoundMs = 0;
   #maxDowntimeMs: number;
   #isScanTimeAddedToLimit = false;
@@ -211,9 +198,7 @@ export class ConvergenceLadder {
 
   #trackBursts(measured: RoundMeasurements, decision: ConvergenceDecision): void {
     const { round, sentBytes, wireBytes = sentBytes, elapsedUs } = measured;
-    const sample = this.#rateSampleFor(measured);
-    const wireBytesPerMs =
-      Math.max(1, sample.wireBytes ?? sample.sentBytes) / (sample.elapsedUs / 1000);
+    const { wireBytesPerMs } = this.#rates;
     const cost = { wireBytes, ms: elapsedUs / 1000 };
     this.#bursts.onRound(round, cost, wireBytesPerMs, this.throttle.speed);
     const ms = decision.predictedDowntimeMs - decision.scanMs;
@@ -250,6 +235,14 @@ export class ConvergenceLadder {
     return { action: 'help', help, reason: `${describeConvergenceMeasure(help)}: ${reason}` };
   }
 
+  /** Records that the caller has eased the throttle for good. */
+  onThrottleLimited(percent: number, why: string): string {
+    const text = `${describeConvergenceMeasure({ type: 'throttle', percent })}, ${why}`;
+    this.throttle.limitTo(percent);
+    this.#triedMeasureTexts.push(text);
+    return text;
+  }
+
   /** Judges a round of a held migration, for which no measure is taken. */
   evaluateHeldMigrationRound(measured: RoundMeasurements): ConvergenceDecision {
     const round = this.#withLinkRate(measured);
@@ -267,36 +260,16 @@ export class ConvergenceLadder {
 
   /** Takes the link's rate from a round after which nothing is decided. */
   recordRate(round: RoundRateSample): void {
-    this.#rateSampleFor(round);
+    this.#rates.add(round);
   }
 
-  /**
-   * Unused memory can make the link look a hundred times faster than it is. Leaving it out errs the
-   * other way, so that is done only if the next round will be large enough to correct the rate.
-   */
   #withLinkRate(measured: RoundMeasurements): RoundMeasurements {
-    const { sentBytes, dataBytes = sentBytes, elapsedUs } = this.#rateSampleFor(measured);
-    const isNextRoundMeasurable = measured.remainingBytes >= RATE_SAMPLE_BYTES_MIN;
-    return { ...measured, sentBytes: isNextRoundMeasurable ? dataBytes : sentBytes, elapsedUs };
-  }
-
-  /**
-   * The bytes and time from which the link's rate is computed. A round that sent very little
-   * measures only latency, so the last large round is used instead. After a broken link or an agent
-   * restart, a quiet VM may never send a large one: then the largest so far is used.
-   */
-  #rateSampleFor(round: RoundRateSample): RoundRateSample {
-    if (
-      this.#rateSample === null ||
-      round.sentBytes >= Math.min(RATE_SAMPLE_BYTES_MIN, this.#rateSample.sentBytes)
-    ) {
-      this.#rateSample = round;
-    }
-    return this.#rateSample;
+    this.#rates.add(measured);
+    return { ...measured, ...this.#rates.rateFor(measured.remainingBytes) };
   }
 
   #recordEmptyRound({ sentBytes, elapsedUs }: RoundMeasurements): void {
-    if (sentBytes >= RATE_SAMPLE_BYTES_MIN) return;
+    if (sentBytes >= LARGE_ROUND_BYTES) return;
     const elapsedMs = elapsedUs / 1000;
     this.#emptyRoundMs =
       this.#emptyRoundMs === 0 ? elapsedMs : Math.min(this.#emptyRoundMs, elapsedMs);

@@ -93,6 +93,7 @@ import {
   onStorageLockLingerExpired,
 } from './source/settlement.ts';
 import { peerUnreachableError, SourceState, timeoutError } from './source/state.ts';
+import { allowThrottleAgain, onUnresponsiveTooLong } from './source/throttling.ts';
 import type {
   OperationWithoutResult,
   SourceEffect,
@@ -173,6 +174,10 @@ export class SourceStateMachine {
   }
   get vmPausedAtUs(): number | null {
     return this.#state.vmPausedAtUs;
+  }
+  /** Somebody else had paused the VM, so the migration causes no downtime. */
+  get staysPaused(): boolean {
+    return this.#state.staysPaused;
   }
   /** The VM switched hosts before all of its memory was at the destination. */
   get isPostcopy(): boolean {
@@ -262,7 +267,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'cancel':
       return cancelMigration(state, input);
     case 'cutover':
-      state.convergenceLadder.throttle.allowAgain();
+      allowThrottleAgain(state);
       return onCutoverRequested(state);
     case 'limitChanged':
       return onBandwidthLimitChanged(state, input.bytesPerSec);
@@ -443,6 +448,7 @@ function onTimer(state: SourceState, id: string): void {
       timeoutError("the source's storage did not take the VM's cached writes in time"),
     );
   }
+  if (id === 'throttle') return onUnresponsiveTooLong(state);
   if (id === 'storage') return onStorageReady(state);
   if (id === 'linger') return onStorageLockLingerExpired(state);
   if (id === 'pace') return resumeHeldRounds(state);

@@ -1,4 +1,5 @@
 /** Measures how long and how much a VM was throttled, for the receipt. */
+import { RESPONSIVE_PERCENT_MAX } from './throttle.ts';
 
 export interface ThrottleTotals {
   readonly throttledMs: number;
@@ -6,6 +7,8 @@ export interface ThrottleTotals {
 }
 
 export class ThrottleMeter {
+  /** How long the guest was too slow to answer, up to the last `set`. */
+  unresponsiveUs = 0;
   #percent = 0;
   #sinceUs = 0;
   #throttledUs = 0;
@@ -14,6 +17,7 @@ export class ThrottleMeter {
   set(percent: number, nowUs: number): void {
     const elapsedUs = this.#percent === 0 ? 0 : nowUs - this.#sinceUs;
     this.#throttledUs += elapsedUs;
+    if (this.#percent > RESPONSIVE_PERCENT_MAX) this.unresponsiveUs += elapsedUs;
     this.#lostUs += (elapsedUs * this.#percent) / 100;
     this.#percent = percent;
     this.#sinceUs = nowUs;

@@ -46,7 +46,8 @@ const ADJUSTMENT_FACTOR_MIN = 2;
  * A slower guest spends most of its time on being stopped and resumed, and no longer answers. So it
  * is slowed further only until each round leaves the second share.
  */
-const RESPONSIVE_SPEED_MIN = 0.05;
+export const RESPONSIVE_PERCENT_MAX = 95;
+const RESPONSIVE_SPEED_MIN = (100 - RESPONSIVE_PERCENT_MAX) / 100;
 const UNRESPONSIVE_DIRTY_RATIO = 1 / 3;
 /** A guest whose load comes and goes could otherwise keep its migration from ever ending. */
 const EASINGS_MAX = 3;
@@ -56,7 +57,8 @@ const TOLERATED_DIRTY_RATIO = 0.7;
 const SATURATION_MARGIN = 0.02;
 
 export class ThrottlePolicy {
-  readonly #percentMax: number;
+  readonly #allowedPercent: number;
+  #percentMax: number;
   #percent = 0;
   #isRuledOut = false;
   #previous: (RoundCost & { readonly hasFailed: boolean }) | null = null;
@@ -64,6 +66,7 @@ export class ThrottlePolicy {
   #easings = 0;
 
   constructor(percentMax: number) {
+    this.#allowedPercent = percentMax;
     this.#percentMax = percentMax;
   }
 
@@ -165,8 +168,15 @@ export class ThrottlePolicy {
     this.#isRuledOut = true;
   }
 
+  /** The throttle in force was eased to `percent`, and may not exceed that again. */
+  limitTo(percent: number): void {
+    this.#percent = percent;
+    this.#percentMax = percent;
+  }
+
   allowAgain(): void {
     this.#isRuledOut = false;
+    this.#percentMax = this.#allowedPercent;
   }
 
   /**

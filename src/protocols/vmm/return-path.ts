@@ -28,6 +28,7 @@ const HEADER_BYTES = 4;
 const SHUT = 1;
 const PONG = 2;
 const RECV_BITMAP = 5;
+const SWITCHOVER_ACK = 7;
 /**
  * The minimum and maximum data length of each message type, from QEMU 10's `rp_cmd_args`. The only
  * variable part is a RAM block name of up to 255 bytes.
@@ -38,7 +39,7 @@ const LENGTH_RANGE_BY_TYPE: ReadonlyMap<number, readonly [number, number]> = new
   [3, [13, 13 + 255]], // REQ_PAGES_ID
   [4, [12, 12]], // REQ_PAGES
   [6, [4, 4]], // RESUME_ACK
-  [7, [0, 0]], // SWITCHOVER_ACK
+  [SWITCHOVER_ACK, [0, 0]],
 ]);
 
 /**
@@ -54,9 +55,64 @@ export function isStartOverMessage(bytes: Uint8Array): boolean {
   );
 }
 
-export class ReturnPathFilter {
+interface Message {
+  readonly type: number;
+  /** With its header. */
+  readonly bytes: Uint8Array;
+}
+
+class MessageSplitter {
   /** The start of a message whose rest has not come: at most 271 bytes. */
-  private incompleteMessage: Uint8Array = new Uint8Array(0);
+  #incompleteMessage: Uint8Array = new Uint8Array(0);
+
+  /** Takes bytes in pieces of any size. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
+  push(bytes: Uint8Array): readonly Message[] {
+    const input = concatBytes([this.#incompleteMessage, bytes]);
+    const view = viewOf(input);
+    const messages: Message[] = [];
+    let at = 0;
+    while (input.byteLength - at >= HEADER_BYTES) {
+      const type = view.getUint16(at);
+      const length = view.getUint16(at + 2);
+      checkHeader(type, length);
+      const end = at + HEADER_BYTES + length;
+      if (end > input.byteLength) break;
+      messages.push({ type, bytes: input.subarray(at, end) });
+      at = end;
+    }
+    this.#incompleteMessage = input.slice(at);
+    return messages;
+  }
+}
+
+/**
+ * Keeps the destination's SWITCHOVER_ACK from the source QEMU, which does not pause a running VM
+ * without it. The destination sends it at the start, if libvirt has turned `switchover-ack` on.
+ */
+export class SwitchoverGate {
+  readonly #splitter = new MessageSplitter();
+  #withheldAck: Uint8Array = new Uint8Array(0);
+  #isOpen = false;
+
+  /** Returns the bytes to pass on. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
+  push(bytes: Uint8Array): Uint8Array {
+    const forwardedMessages: Uint8Array[] = [];
+    for (const message of this.#splitter.push(bytes)) {
+      if (message.type === SWITCHOVER_ACK && !this.#isOpen) this.#withheldAck = message.bytes;
+      else forwardedMessages.push(message.bytes);
+    }
+    return concatBytes(forwardedMessages);
+  }
+
+  /** Lets QEMU pause the VM. Call it once. Returns the acknowledgement if it has come already. */
+  open(): Uint8Array {
+    this.#isOpen = true;
+    return this.#withheldAck;
+  }
+}
+
+export class ReturnPathFilter {
+  private splitter = new MessageSplitter();
   private isVmLoaded = false;
   private failureStatus: number | null = null;
   private isLoadedMessageReleased = false;
@@ -65,25 +121,16 @@ export class ReturnPathFilter {
 
   /** Takes bytes in pieces of any size. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
   push(bytes: Uint8Array): ReturnPathFilterResult {
-    const input = concatBytes([this.incompleteMessage, bytes]);
-    const view = new DataView(input.buffer, input.byteOffset, input.byteLength);
     const forwardedMessages: Uint8Array[] = [];
-    let at = 0;
-    while (input.byteLength - at >= HEADER_BYTES) {
-      const type = view.getUint16(at);
-      const length = view.getUint16(at + 2);
-      checkHeader(type, length);
-      const end = at + HEADER_BYTES + length;
-      if (end > input.byteLength) break;
+    for (const message of this.splitter.push(bytes)) {
+      const { type } = message;
       if (this.isVmLoaded)
         throw protocolError(`type ${type} after it reported that the VM is loaded`);
-      if (type === SHUT) this.onShutMessage(view.getUint32(at + HEADER_BYTES));
-      const isNew = type !== PONG || this.isNewPong(view.getUint32(at + HEADER_BYTES));
+      if (type === SHUT) this.onShutMessage(numberIn(message));
+      const isNew = type !== PONG || this.isNewPong(numberIn(message));
       if (isNew && (!this.isVmLoaded || this.isLoadedMessageReleased))
-        forwardedMessages.push(input.subarray(at, end));
-      at = end;
+        forwardedMessages.push(message.bytes);
     }
-    this.incompleteMessage = input.slice(at);
     return {
       bytesToForward: concatBytes(forwardedMessages),
       isVmLoaded: this.isVmLoaded,
@@ -93,7 +140,7 @@ export class ReturnPathFilter {
 
   /** A new QEMU takes over. The old QEMU's incomplete message is dropped. */
   onQemuReplaced(): void {
-    this.incompleteMessage = new Uint8Array(0);
+    this.splitter = new MessageSplitter();
   }
 
   /**
@@ -116,6 +163,14 @@ export class ReturnPathFilter {
     if (value === 0) this.isVmLoaded = true;
     else this.failureStatus = value;
   }
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+function numberIn({ bytes }: Message): number {
+  return viewOf(bytes).getUint32(HEADER_BYTES);
 }
 
 function checkHeader(type: number, length: number): void {

@@ -17,6 +17,8 @@ export interface MigrationInfo {
   /** Excludes the RAM blocks that `x-ignore-shared` skips. */
   readonly totalBytes: number;
   readonly dirtyPagesPerSec: number;
+  /** How often QEMU has looked for dirty pages, which begins a pass over the RAM. */
+  readonly pass: number;
 }
 
 const BLOCKER_TEXT_LENGTH_MAX = 1_000;
@@ -61,6 +63,7 @@ export function parseMigrationInfo(answer: unknown): MigrationInfo {
     remainingBytes: counterFieldOrZero(ram, 'remaining'),
     totalBytes: counterFieldOrZero(ram, 'total'),
     dirtyPagesPerSec: counterFieldOrZero(ram, 'dirty-pages-rate'),
+    pass: counterFieldOrZero(ram, 'dirty-sync-count'),
   };
 }
 

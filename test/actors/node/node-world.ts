@@ -43,6 +43,7 @@ export const newLog = (): InstantOwnership =>
   new InstantOwnership({ hosts: ['a', 'b', 'c'], defer: setImmediate });
 
 const BULK = {
+  expedite: () => {},
   peer: '',
   close: () => {},
   setMaxBandwidth: () => {},

@@ -16,6 +16,7 @@ import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 const RUNNING = { state: 'running', pausedBy: null };
 const PAUSED = { state: 'paused', pausedBy: 'migration' };
 const ASLEEP = { state: 'asleep', pausedBy: null };
+const MEASURED = { type: 'measured', measurement: { nowUs: 0, undeliveredBytes: 0 } };
 const DOWN = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd is down');
 const GONE = new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU has exited');
 
@@ -58,7 +59,8 @@ function performing(request: 'round' | 'stopAndCopy', disksXml = '') {
 
 test("a domain is never frozen for switchover before libvirt's Perform phase has returned", () => {
   const { next, answer } = performing('round');
-  assert.deepEqual(answer('watch', PAUSED), ['readToEnd', 'execute', 'round true']);
+  assert.deepEqual(answer('watch', PAUSED), ['execute', 'readToEnd', 'measure']);
+  assert.deepEqual(next(MEASURED), ['round true']);
   assert.deepEqual(next({ type: 'stopAndCopy' }), []);
   assert.throws(
     () => next({ type: 'freezeForSwitchover' }),
@@ -74,7 +76,7 @@ test("a domain counts as frozen only if the migration job's connection then repo
     [DOWN, false],
   ] as const) {
     const { next, answer } = performing('stopAndCopy');
-    assert.deepEqual(answer('performing'), ['performed', 'stopAndCopy true']);
+    assert.deepEqual(answer('performing'), ['performed', 'readToEnd', 'stopAndCopy true']);
     assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['freeze']);
     assert.deepEqual(answer('freezing'), ['readState']);
     assert.deepEqual(answer('confirming', state), [`freezeForSwitchover ${isFrozen}`]);
@@ -113,12 +115,34 @@ test("a domain is not frozen for switchover if its migration job is lost after l
   assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['freezeForSwitchover false']);
 });
 
-test('a copy round ends once QEMU has begun its next pass over RAM and the link has delivered its queued data', () => {
+test('a round ends once the link has delivered a pass, and QEMU has found the pages written meanwhile', () => {
   const { next, answer } = performing('round');
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 1 } }), []);
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['drain']);
-  assert.deepEqual(next({ type: 'drained' }), ['round true']);
+  assert.deepEqual(next({ type: 'drained' }), ['execute']);
+  assert.deepEqual(answer('roundCounts', { ram: { 'dirty-sync-count': 2 } }), []);
+  assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 3 } }), ['execute']);
+  assert.deepEqual(answer('roundCounts', { ram: { 'dirty-sync-count': 3 } }), ['measure']);
+  assert.deepEqual(next(MEASURED), ['round true']);
   assert.deepEqual(next({ type: 'stopAndCopy' }), ['readToEnd', 'execute']);
+});
+
+test("only the destination's acknowledgement waits for the switchover, in whatever pieces it comes", () => {
+  const { source } = performing('round');
+  const passed = (input: object): number[] =>
+    source
+      .step({ ...input, nowUs: 0 } as Parameters<DomainSource['step']>[0])
+      .flatMap((effect) => (effect.type === 'writeReturn' ? [...effect.bytes] : []));
+  const returned = (...bytes: number[]) => ({ type: 'returned', bytes: Uint8Array.from(bytes) });
+  const pong = [0, 2, 0, 4, 0, 7, 0, 0];
+  const ack = [0, 7, 0, 0];
+  assert.deepEqual(
+    [...ack, ...pong].flatMap((byte) => passed(returned(byte))),
+    pong,
+  );
+  assert.deepEqual(passed({ type: 'stopAndCopy' }), ack);
+  assert.deepEqual(passed(returned(...ack)), ack);
+  assert.deepEqual(performing('round').next(returned(9, 9, 0, 0)), ['round false']);
 });
 
 test('libvirtd is polled for the pause more often as less RAM is left to send', () => {
@@ -163,7 +187,7 @@ test('a domain that is suspended during its migration arrives paused, and no oth
       answer('watch', PAUSED);
       const effects = answer('pauseCause', { status });
       assert.deepEqual(effects, isSuspended ? ['suspended', 'recordRunning'] : []);
-      if (request === 'round') next({ type: 'stopAndCopy' });
+      if (request === 'round') for (const input of [MEASURED, { type: 'stopAndCopy' }]) next(input);
       const outcome = succeeded(undefined);
       const report = source.step({ type: 'answer', tag: 'performing', outcome, nowUs: 0 }).at(-1);
       assert.ok(report?.type === 'done' && report.outcome.ok);

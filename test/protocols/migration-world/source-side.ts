@@ -214,7 +214,7 @@ export class SourceSide {
       case 'keepCopy':
         return later('keeps its copy', () => this.step({ type: 'copyKept' }));
       case 'resend':
-      case 'liftThrottle':
+      case 'easeThrottle':
         return;
       case 'abortGuest':
       case 'unfreeze':

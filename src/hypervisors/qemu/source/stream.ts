@@ -22,10 +22,10 @@ import {
   StreamSource,
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
-import type { StreamTransportEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
 import { isStartOverMessage } from '../../../protocols/vmm/return-path.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { streamProgress } from '../../../protocols/vmm/source/stream-progress.ts';
+import type { StreamTransportEffect } from '../../../protocols/vmm/source/stream-rounds.ts';
 import type { ThrottleEffect } from '../../../protocols/vmm/source/throttle.ts';
 import type { Completion, DwcpError } from '../../../util/errors.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES } from '../../vmm/carrier.ts';

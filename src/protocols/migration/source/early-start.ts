@@ -7,7 +7,7 @@
 
 import { SLOW_PROCESS_WAIT_MS_MAX } from '../../../ports/vmm/progress.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import type { RoundRateSample } from '../ladder.ts';
+import type { RoundRateSample } from '../round-rate.ts';
 import { startNextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState, timeoutError } from './state.ts';
 

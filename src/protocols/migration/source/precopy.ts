@@ -26,7 +26,7 @@ import { pauseForPostcopy } from './postcopy.ts';
 import { onRepeatedPrepareApplied, reopenTransfer, requestPeerPageHashes } from './reattach.ts';
 import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, prepareTimeoutUs, type SourceState } from './state.ts';
-import { liftThrottle } from './throttling.ts';
+import { liftThrottle, onMeasureTaken } from './throttling.ts';
 import type { SourceInput } from './types.ts';
 import { mayVerifyBeforeSwitchover, startStrictVerification } from './verification.ts';
 
@@ -226,7 +226,7 @@ export function onConvergenceMeasureDone(state: SourceState, outcome: Outcome<vo
   state.pendingOperation = null;
   const { text, next } = state.convergenceLadder.onConvergenceMeasureDone(outcome);
   state.logDecision(outcome.ok ? 'helped' : 'notHelped', text);
-  state.throttleMeter.set(state.convergenceLadder.throttle.percent, state.nowUs);
+  onMeasureTaken(state);
   // The link may have broken meanwhile, which also ends a cutover.
   const isHeld = state.hold?.isHeld === true;
   if (isHeld || state.linkOutage !== null) liftThrottle(state);

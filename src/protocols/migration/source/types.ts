@@ -220,7 +220,7 @@ export type SourceEffect =
   | { readonly type: 'compareReceived'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'round' }
   /** Gets no answer. */
-  | { readonly type: 'liftThrottle' }
+  | { readonly type: 'easeThrottle'; readonly percent: number }
   /** Repeats the VM's preflight check for a cutover. Answered with the input `rechecked`. */
   | { readonly type: 'recheck' }
   /** Answers every pending request to cut over. */

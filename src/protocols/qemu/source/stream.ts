@@ -8,6 +8,7 @@ import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
+import type { StreamRoute } from '../../vmm/source/data-path.ts';
 import {
   migrationStatus,
   qemuMigrationFailedError,
@@ -15,6 +16,12 @@ import {
   requestSucceeded,
   type SourceEffect,
 } from '../../vmm/source/requests.ts';
+import {
+  type RoundsTag,
+  StreamRounds,
+  type StreamTransportEffect,
+  type TransportMeasurement,
+} from '../../vmm/source/stream-rounds.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 import {
   isPausedByMigration,
@@ -23,22 +30,23 @@ import {
   runStateOf,
 } from '../../vmm/status.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
-import {
-  type RoundsTag,
-  StreamRounds,
-  type StreamRoundsOptions,
-  type StreamTransportEffect,
-  type TransportMeasurement,
-} from './stream-rounds.ts';
 import { StreamSwitchover, type SwitchoverTag } from './stream-switchover.ts';
 
 const PROGRESS_POLL_INTERVAL_MS = 100;
+
+export interface StreamOptions {
+  readonly socketPath: string;
+  readonly route: StreamRoute;
+  /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */
+  readonly waitsForPause?: boolean;
+}
 
 export type StreamTag =
   | RoundsTag
   | SwitchoverTag
   | PostcopyTag
   | ThrottleTag
+  | 'migrate'
   | 'sample'
   | 'runState'
   | 'whyEnded';
@@ -73,10 +81,12 @@ const SET_PROGRESS_POLL_TIMER = {
 const CANCEL_PROGRESS_POLL_TIMER = { type: 'cancelTimer', tag: 'sample' } as const;
 
 export class StreamSource {
+  readonly #socketPath: string;
   readonly #rounds: StreamRounds;
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
   readonly #throttle = new VcpuThrottle();
+  #hasStarted = false;
   #pauseRequestedUs = 0;
   #isProgressQueryPending = false;
   /** QEMU's passes over the memory since the VM was paused. Null unless that pause was seen. */
@@ -89,8 +99,9 @@ export class StreamSource {
   #finalMigrationStatus = '';
   #isClosed = false;
 
-  constructor(vm: string, isPausedByOperator: boolean, options: StreamRoundsOptions) {
-    this.#rounds = new StreamRounds(options);
+  constructor(vm: string, isPausedByOperator: boolean, options: StreamOptions) {
+    this.#socketPath = options.socketPath;
+    this.#rounds = new StreamRounds(options.route);
     this.#switchover = new StreamSwitchover(vm, isPausedByOperator, options.waitsForPause ?? false);
   }
 
@@ -106,7 +117,7 @@ export class StreamSource {
       case 'opened':
         return [SET_PROGRESS_POLL_TIMER];
       case 'round':
-        return this.#rounds.begin(input.nowUs);
+        return [...this.#startMigrationOnce(), ...this.#rounds.begin(input.nowUs)];
       case 'throttle':
         return this.#throttle.set(input.percent);
       case 'drained':
@@ -142,6 +153,12 @@ export class StreamSource {
     }
   }
 
+  #startMigrationOnce(): Effects {
+    if (this.#hasStarted) return [];
+    this.#hasStarted = true;
+    return [execute('migrate', 'migrate', { uri: `unix:${this.#socketPath}` })];
+  }
+
   #onReply(tag: StreamTag, outcome: Outcome<unknown>): Effects {
     switch (tag) {
       case 'throttle':
@@ -161,7 +178,8 @@ export class StreamSource {
         return this.#rounds.onCountersReply(outcome);
       case 'lastCounts':
         if (!outcome.ok) return [requestFailed('stopAndCopy', outcome.error)];
-        return this.#rounds.beginMeasurement(outcome.value);
+        this.#rounds.info = parseMigrationInfo(outcome.value);
+        return [{ type: 'measure' }];
       case 'unchanged':
         return this.#switchover.onCheckDone(outcome);
       case 'whyEnded':

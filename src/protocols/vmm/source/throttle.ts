@@ -45,7 +45,7 @@ export class VcpuThrottle {
     return this.#phases.is('on');
   }
 
-  /** 0 lets the VM run at full speed until the next call. */
+  /** 0 lets the VM run at full speed until the next call. A lower value succeeds at once. */
   set(percent: number): Effects {
     // QEMU may pause the VM by itself just before a request arrives, or is answered.
     if (this.#phases.is('lifted')) return [requestSucceeded('throttle')];
@@ -53,8 +53,12 @@ export class VcpuThrottle {
       if (this.#phases.is('on')) this.#phases.enter('off');
       return [...LIFT_THROTTLE, requestSucceeded('throttle')];
     }
+    const isEased = percent < this.#percent;
     this.#percent = percent;
-    if (this.#phases.is('on')) return this.#apply();
+    if (this.#phases.is('on'))
+      return isEased
+        ? [this.#throttleEffect('renewal'), requestSucceeded('throttle')]
+        : this.#apply();
     this.#phases.enter('findingVcpus');
     return [execute('throttle', 'query-cpus-fast')];
   }

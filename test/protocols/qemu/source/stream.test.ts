@@ -167,7 +167,8 @@ test("polling an unresponsive QEMU does not fill the monitor's command queue", (
 test('a round ends when QEMU pauses the VM on its own, even if the first query-status times out', () => {
   const bench = opened().send({ type: 'round', nowUs: 0 }).answer('migrate').event('STOP');
   bench.answer('query-status', TIMEOUT).tick().answer('query-migrate').status('finish-migrate');
-  assert.deepEqual(measure(bench.send({ type: 'drained' })).results, ['round ok']);
+  const measurement = { nowUs: 1_000, undeliveredBytes: 2 ** 20 };
+  assert.deepEqual(bench.send({ type: 'measured', measurement }).results, ['round ok']);
 });
 
 test('the stream is read to its end once the switchover begins, whoever begins it', () => {
