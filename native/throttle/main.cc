@@ -8,6 +8,7 @@
 // Neither can it resume a VM that is frozen for switchover, as SIGCONT would.
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sched.h>
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
@@ -21,51 +22,70 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
+
+#include "memory/parallel.h"
 
 namespace dwcp {
 namespace {
 
 using Clock = std::chrono::steady_clock;
 
-// One stop and one run. It also bounds how long QEMU waits for a vCPU when it pauses the VM.
+// One stop and one run.
 constexpr std::chrono::microseconds kPeriod(20'000);
+// Bounds how long QEMU waits for a vCPU when it pauses the VM.
+constexpr std::chrono::microseconds kStopMax(50'000);
+// Stopping and releasing this many takes about as long as a run at 99 %.
+constexpr size_t kVcpusPerTracer = 8;
 constexpr int kPercentMax = 99;
 // A thread stops only when it leaves the kernel. If one never does, SIGALRM ends this program, so
 // that the others run again.
 constexpr unsigned kStopsWithinSec = 1;
 
-class Vcpus {
+// The vCPUs that one thread traces.
+class Group {
  public:
   // The open directory stays bound to this process, even if its PID is reused.
-  Vcpus(const std::string& pid, std::vector<std::string> threads)
-      : tasks_(open(("/proc/" + pid + "/task").c_str(), O_DIRECTORY | O_CLOEXEC)),
-        threads_(std::move(threads)) {}
+  explicit Group(const std::string& pid)
+      : tasks_(open(("/proc/" + pid + "/task").c_str(), O_DIRECTORY | O_CLOEXEC)) {}
 
-  // False, with errno set, if no thread could be stopped.
-  bool Stop() {
+  void Add(std::string thread) { threads_.push_back(std::move(thread)); }
+
+  void Stop() {
+    acted_at_.clear();
     for (const std::string& name : threads_) {
-      // QEMU names the threads, and must not make us stop those of another process.
-      if (faccessat(tasks_, name.c_str(), F_OK, 0) != 0) continue;
       const pid_t thread = std::atoi(name.c_str());
-      if (ptrace(PTRACE_SEIZE, thread, nullptr, nullptr) != 0) continue;
+      // QEMU names the threads, and must not make us stop those of another process.
+      if (faccessat(tasks_, name.c_str(), F_OK, 0) != 0 ||
+          ptrace(PTRACE_SEIZE, thread, nullptr, nullptr) != 0) {
+        error_ = errno;
+        continue;
+      }
       ptrace(PTRACE_INTERRUPT, thread, nullptr, nullptr);
+      acted_at_.push_back(Clock::now());
       stopped_.push_back({thread, 0});
     }
     for (Stopped& each : stopped_) each.signal = AwaitStop(each.thread);
-    return !stopped_.empty();
   }
 
   // Running threads are not traced, so QEMU's own signals reach them without a detour.
   void Release() {
+    acted_at_.clear();
     for (const auto& [thread, signal] : stopped_) {
-      if (ptrace(PTRACE_DETACH, thread, nullptr, signal) == 0) continue;
-      waitpid(thread, nullptr, __WALL | WNOHANG);  // it has ended
+      const bool has_ended = ptrace(PTRACE_DETACH, thread, nullptr, signal) != 0;
+      if (has_ended) waitpid(thread, nullptr, __WALL | WNOHANG);
+      acted_at_.push_back(Clock::now());
     }
     stopped_.clear();
   }
+
+  // When the last Stop or Release reached each thread.
+  const std::vector<Clock::time_point>& acted_at() const { return acted_at_; }
+  // Why a thread could not be stopped.
+  int error() const { return error_; }
 
  private:
   struct Stopped {
@@ -85,6 +105,56 @@ class Vcpus {
   int tasks_;
   std::vector<std::string> threads_;
   std::vector<Stopped> stopped_;
+  std::vector<Clock::time_point> acted_at_;
+  int error_ = 0;
+};
+
+// Stops and releases all groups at the same time, each on its own thread. Those threads end only
+// with the program, so this object is never destroyed.
+class Vcpus {
+ public:
+  Vcpus(const std::string& pid, const std::vector<std::string>& threads) {
+    const size_t wanted = (threads.size() + kVcpusPerTracer - 1) / kVcpusPerTracer;
+    while (groups_.size() < std::min<size_t>(wanted, UsableCores())) groups_.emplace_back(pid);
+    for (size_t i = 0; i < threads.size(); i++) groups_[i % groups_.size()].Add(threads[i]);
+    pthread_barrier_init(&barrier_, nullptr, static_cast<unsigned>(groups_.size()));
+    for (size_t i = 1; i < groups_.size(); i++) {
+      std::thread([this, i] {
+        for (;;) TakePart(&groups_[i]);
+      }).detach();
+    }
+  }
+
+  // These return when the average thread was reached, and nothing if none could be.
+  std::optional<Clock::time_point> Stop() { return InAllGroups(&Group::Stop); }
+  std::optional<Clock::time_point> Release() { return InAllGroups(&Group::Release); }
+  int error() const { return groups_.front().error(); }
+
+ private:
+  using Step = void (Group::*)();
+
+  std::optional<Clock::time_point> InAllGroups(Step step) {
+    const Clock::time_point began = Clock::now();
+    step_ = step;
+    TakePart(&groups_.front());
+    Clock::duration delays{};
+    int count = 0;
+    for (const Group& group : groups_) {
+      for (const Clock::time_point at : group.acted_at()) delays += at - began;
+      count += static_cast<int>(group.acted_at().size());
+    }
+    return count == 0 ? std::nullopt : std::optional(began + delays / count);
+  }
+
+  void TakePart(Group* group) {
+    pthread_barrier_wait(&barrier_);
+    (group->*step_)();
+    pthread_barrier_wait(&barrier_);
+  }
+
+  std::vector<Group> groups_;
+  pthread_barrier_t barrier_;
+  Step step_ = nullptr;
 };
 
 class Lease {
@@ -117,22 +187,31 @@ void WakePromptly() {
   prctl(PR_SET_TIMERSLACK, 1);
 }
 
-int Throttle(Vcpus vcpus, Lease lease) {
-  WakePromptly();
+int Throttle(Vcpus* vcpus, Lease lease) {
   bool has_reported = false;
+  // The average thread runs again for this long before a release has ended.
+  Clock::duration release_lead{};
   while (const int percent = lease.Percent()) {
     const Clock::time_point began = Clock::now();
     alarm(kStopsWithinSec);
-    if (!vcpus.Stop()) {
-      std::fprintf(stderr, "stopping its vCPU threads with ptrace: %s\n", std::strerror(errno));
+    const std::optional<Clock::time_point> stopped_at = vcpus->Stop();
+    if (!stopped_at) {
+      const char* why = std::strerror(vcpus->error());
+      std::fprintf(stderr, "stopping its vCPU threads with ptrace: %s\n", why);
       return 1;
     }
-    std::this_thread::sleep_until(began + kPeriod * percent / 100);
-    vcpus.Release();
+    const Clock::duration stop_lag = *stopped_at - began;
+    // With many vCPUs even the shortest run is too long for a period, so the stop grows instead.
+    const Clock::duration needed_stop = (stop_lag + release_lead) * percent / (100 - percent);
+    std::this_thread::sleep_until(
+        began + std::clamp<Clock::duration>(needed_stop, kPeriod * percent / 100, kStopMax));
+    const Clock::time_point released_at = vcpus->Release().value();
+    release_lead = Clock::now() - released_at;
     alarm(0);
     if (!has_reported) has_reported = write(STDOUT_FILENO, "\n", 1) == 1;
     // A busy host lengthens the stop. The run grows with it, so the VM never loses more than asked.
-    std::this_thread::sleep_for((Clock::now() - began) * (100 - percent) / percent);
+    const Clock::duration run = (released_at - *stopped_at) * (100 - percent) / percent;
+    std::this_thread::sleep_until(released_at + run - stop_lag);
   }
   return 0;
 }
@@ -146,5 +225,7 @@ int main(int count, char** arguments) {
     return 2;
   }
   const dwcp::Lease lease{std::chrono::milliseconds(std::atoi(arguments[1]))};
-  return dwcp::Throttle({arguments[2], {arguments + 3, arguments + count}}, lease);
+  dwcp::WakePromptly();  // first, because new threads inherit it
+  static auto* vcpus = new dwcp::Vcpus(arguments[2], {arguments + 3, arguments + count});
+  return dwcp::Throttle(vcpus, lease);
 }

@@ -19,7 +19,8 @@ let qmp: Awaited<ReturnType<typeof openQmp>>;
 let threads: readonly number[];
 
 before(async () => {
-  const args = ['-accel', 'tcg', '-smp', '2', '-m', '16M', '-nodefaults', '-display', 'none'];
+  // This many vCPUs get several tracing threads.
+  const args = ['-accel', 'tcg', '-smp', '20', '-m', '16M', '-nodefaults', '-display', 'none'];
   vm = await launchQemu(qemu, args, join(directory, 'vm'));
   qmp = await openQmp({ path: vm.qmpPath, onEvent: () => {}, onClose: () => {} });
   const cpus = await qmp.ask<{ 'thread-id': number }[]>('query-cpus-fast');
@@ -40,6 +41,7 @@ function statusOf(thread: number, field: string): string {
 async function throttler(): Promise<number> {
   let pid = 0;
   await until(() => {
+    // The program's main thread traces the first vCPU.
     pid = Number(statusOf(threads[0] ?? 0, 'TracerPid'));
     return pid !== 0 && threads.every((thread) => statusOf(thread, 'State') === 't');
   }, 'the vCPUs are stopped');
