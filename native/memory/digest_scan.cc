@@ -21,8 +21,6 @@ namespace {
 
 // What a thread takes at a time: a whole number of huge pages.
 constexpr uint64_t kSlicePages = 2048;
-// More would only compete for the memory bus, and with the host's other VMs.
-constexpr uint64_t kThreadsMax = 8;
 
 class Scanner {
  public:
@@ -42,7 +40,7 @@ class Scanner {
     // Starting threads takes longer than a range without data does.
     for (; first < end_ && !has_read_; first += kSlicePages) DigestSlice(first);
     const uint64_t slices = first < end_ ? (end_ - first + kSlicePages - 1) / kSlicePages : 0;
-    ForEachInParallel(slices, kThreadsMax,
+    ForEachInParallel(slices, BackgroundThreadsMax(),
                       [&](uint64_t slice) { DigestSlice(first + slice * kSlicePages); });
     return DigestRuns::Fold(scan_.page_count, [this](uint32_t at) { return digests_[at]; });
   }

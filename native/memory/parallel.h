@@ -16,6 +16,9 @@ inline uint64_t UsableCores() {
   return sched_getaffinity(0, sizeof allowed, &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
 }
 
+// For work that competes with the host's VMs for cores and for the memory bus.
+inline uint64_t BackgroundThreadsMax() { return std::max<uint64_t>(8, UsableCores() / 2); }
+
 // Calls `work(i)` for each i below `count`, on this thread and others. Rethrows an exception of
 // `work` once all threads have ended.
 template <typename Work>

@@ -13,7 +13,6 @@ namespace {
 constexpr uint64_t kSlicePages = 2048;
 // A thread is worth starting only for several times its own cost.
 constexpr uint64_t kThreadPagesMin = 2048;
-constexpr uint64_t kThreadsMax = 8;
 
 void Append(std::vector<PageRun>* runs, uint64_t page) {
   if (runs->empty() || runs->back().first + runs->back().count != page) runs->push_back({page, 0});
@@ -65,7 +64,7 @@ PageSet FindChangedPages(const PageReader& read, const PageDigests& recorded,
     slices.push_back(page);
     page = std::min(page + kSlicePages, pages.page_count());
   }
-  const uint64_t threads = std::min(kThreadsMax, pages.Size() / kThreadPagesMin);
+  const uint64_t threads = std::min(BackgroundThreadsMax(), pages.Size() / kThreadPagesMin);
   ForEachInParallel(slices.size(), threads, [&](uint64_t i) { read_slice(slices[i]); });
   return changed;
 }

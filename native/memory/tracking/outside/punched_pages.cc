@@ -25,7 +25,6 @@ constexpr long kCacheStat = 451;
 constexpr uint64_t kPagesPerCheck = 512;
 // No two threads may share a block of a PageSet.
 constexpr uint64_t kPagesPerSlice = PageSet::kBlockPages;
-constexpr uint64_t kThreadsMax = 8;
 
 [[noreturn]] void Refused(const char* step) {
   throw std::system_error(errno, std::generic_category(), step);
@@ -75,7 +74,7 @@ void PunchedPages::WatchAll() {
   // and harmless now, because no page has been sent yet.
   const uint64_t end = watched_.page_count();
   watched_.ShareBetweenThreads();
-  const uint64_t threads_max = std::min(kThreadsMax, AllocatedPages() / kPagesPerSlice);
+  const uint64_t threads_max = std::min(BackgroundThreadsMax(), AllocatedPages() / kPagesPerSlice);
   ForEachInParallel((end + kPagesPerSlice - 1) / kPagesPerSlice, threads_max, [&](uint64_t slice) {
     const uint64_t first = slice * kPagesPerSlice;
     Watch(first, std::min(kPagesPerSlice, end - first));

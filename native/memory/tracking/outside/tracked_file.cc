@@ -16,7 +16,6 @@ namespace {
 constexpr uint64_t kTablePages = 512;
 // Walking the tables of 1 GiB takes much longer than starting a thread.
 constexpr uint64_t kPagesPerThread = 1 << 18;
-constexpr uint64_t kThreadsMax = 16;
 
 uint64_t CeilDiv(uint64_t count, uint64_t unit) { return (count + unit - 1) / unit; }
 
@@ -95,11 +94,10 @@ void TrackedFile::Scan(bool is_paused, const Found& found) {
     const uint64_t end = std::min(page_count(), (first + count) * unit_pages_);
     ScanTracked(first * unit_pages_, end, is_paused, &changed);
   };
-  ForEachInParallel(
-      CeilDiv(unit_count, part_units), std::min(threads, kThreadsMax), [&](uint64_t part) {
-        const uint64_t first = part * part_units;
-        tracked_units_.ForEachRun(first, std::min(unit_count, first + part_units), scan_units);
-      });
+  ForEachInParallel(CeilDiv(unit_count, part_units), threads, [&](uint64_t part) {
+    const uint64_t first = part * part_units;
+    tracked_units_.ForEachRun(first, std::min(unit_count, first + part_units), scan_units);
+  });
   changed.ForEachRun(0, page_count(), found);
   TrackMore(page_count(), false, found);
   if (HasHoles()) TrackFrom(0, page_count(), true, found);

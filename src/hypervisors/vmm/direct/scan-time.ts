@@ -4,10 +4,8 @@ import { allocatedSharedRamBytes } from '../memory.ts';
 
 /** Measured with one thread, on 4 GiB of used RAM in 4 KiB pages. */
 const SCAN_MS_PER_USED_GIB = 3;
-/** As in native/memory/tracking/outside/tracked_file.cc. */
-const SCAN_THREADS_MAX = 16;
 
 export function estimateFinalScanMs(pid: number): number {
-  const threads = Math.min(SCAN_THREADS_MAX, availableParallelism());
+  const threads = availableParallelism();
   return Math.floor((SCAN_MS_PER_USED_GIB * allocatedSharedRamBytes(pid)) / 2 ** 30 / threads);
 }
