@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "binding/disk_binding.h"
+#include "binding/memory/region_wrap.h"
 #include "disk/shared_index.h"
 #include "disk/shared_reader.h"
 
@@ -20,6 +21,7 @@ class SharedDisksWrap : public Napi::ObjectWrap<SharedDisksWrap> {
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "SharedDisks",
                        {InstanceMethod<&SharedDisksWrap::Allow>("allow"),
+                        InstanceMethod<&SharedDisksWrap::Follow>("follow"),
                         InstanceMethod<&SharedDisksWrap::Close>("close")});
   }
 
@@ -52,6 +54,10 @@ class SharedDisksWrap : public Napi::ObjectWrap<SharedDisksWrap> {
     std::vector<std::string> paths;
     for (uint32_t i = 0; i < given.Length(); i++) paths.push_back(given.Get(i).As<Napi::String>());
     if (reader_ != nullptr) reader_->Allow(paths);
+  }
+
+  void Follow(const Napi::CallbackInfo& info) {
+    if (index_ != nullptr) index_->Follow(RegionWrap::From(info[0]).pages());
   }
 
   void Close(const Napi::CallbackInfo&) { End(); }

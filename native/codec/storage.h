@@ -12,12 +12,18 @@
 
 namespace dwcp {
 
+class Region;
+
 // The sender's index of the disks' pages. It grows while pages are being sent.
 class StorageIndex {
  public:
   virtual ~StorageIndex() = default;
   // Starts, pauses or continues indexing. No disk is opened before the first `true`.
   virtual void SetReading(bool is_reading) = 0;
+  // Before reading starts: lets the index skip what this memory has not cached.
+  virtual void Follow(std::shared_ptr<Region> memory) = 0;
+  // The time that a reference saves the wire, against which further reading is weighed.
+  virtual void SetPageUs(double us) = 0;
   virtual bool is_complete() const = 0;
   virtual uint64_t read_bytes() const = 0;
   // The processor time of all its threads so far.

@@ -21,17 +21,20 @@ class StorageAccount {
   // False until the link's own rate is known.
   bool allows() const {
     if (!is_measured_) return false;
-    Sum all_storage = with_storage_;
-    all_storage.Add(encoders_late_);
-    // The sums lack the chunk that is on its way. Storage can only hold the link back, so a higher
-    // rate beside it is the link's own too.
-    const double rate =
-        std::max((without_storage_.wire_bytes + chunk_bytes_) / without_storage_.us,
-                 all_storage.wire_bytes / std::max(all_storage.us, without_storage_.us));
+    const double rate = wire_bytes_per_us();
     const double lost_us = with_storage_.LostUs(rate) - chunk_bytes_ / rate +
                            std::min(encoders_late_.LostUs(rate), encoders_late_.indexing_us);
-    const double tolerated_us = kAdvanceUs + kTolerance * (without_storage_.us + all_storage.us);
-    return rate < kFastRate && lost_us < tolerated_us;
+    const double tolerated_us = kAdvanceUs + kTolerance * (without_storage_.us + AllStorage().us);
+    return lost_us < tolerated_us;
+  }
+
+  // What the link carries alone. Valid while storage is allowed.
+  double wire_bytes_per_us() const {
+    const Sum all_storage = AllStorage();
+    // The sums lack the chunk that is on its way. Storage can only hold the link back, so a higher
+    // rate beside it is the link's own too.
+    return std::max((without_storage_.wire_bytes + chunk_bytes_) / without_storage_.us,
+                    all_storage.wire_bytes / std::max(all_storage.us, without_storage_.us));
   }
 
   void Acknowledged(uint64_t wire_bytes) {
@@ -57,8 +60,6 @@ class StorageAccount {
   }
 
  private:
-  // In bytes per microsecond: 2 Gbit/s. With compression, such a link outruns most storage.
-  static constexpr double kFastRate = 250;
   // Acknowledgements come in bursts, so the first measurement needs several.
   static constexpr double kMeasureUs = 200e3, kMeasureUsMax = 2e6, kChunksMin = 4;
   // The share of the time that storage may lose, and an advance with which to begin.
@@ -76,6 +77,12 @@ class StorageAccount {
 
     double us = 0, wire_bytes = 0, saved_bytes = 0, indexing_us = 0;
   };
+  Sum AllStorage() const {
+    Sum sum = with_storage_;
+    sum.Add(encoders_late_);
+    return sum;
+  }
+
   Sum without_storage_, with_storage_, encoders_late_, unattributed_;
   double chunk_bytes_ = 0;  // the largest so far
   bool is_measured_ = false;

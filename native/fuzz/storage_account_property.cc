@@ -70,7 +70,7 @@ void CheckBusyHost(double rate) {
 }  // namespace
 
 int main() {
-  for (const double rate : {12.0, 30.0, 120.0}) {
+  for (const double rate : {12.0, 30.0, 120.0, 1200.0}) {
     for (const double kept : {0.0, 0.2, 0.5, 0.9}) {
       DWCP_CHECK(Transfer({rate, kept}).slowdown < 1.1, "useless storage costs under a tenth");
       DWCP_CHECK(Transfer({rate, kept, 3}).slowdown < 0.4, "storage that pays stays in use");
@@ -79,6 +79,5 @@ int main() {
     CheckBusyHost(rate);
   }
   DWCP_CHECK(Transfer({0.25, 1}).storage_share > 0.5, "a chunk a second is no stall");
-  DWCP_CHECK(Transfer({1200, 1, 3}).storage_share == 0, "a fast link uses no storage");
   std::printf("storage_account_property: transfers=%d\n", transfers);
 }

@@ -173,6 +173,8 @@ export interface SharedDiskFile {
 
 /** Disks that both hosts can read; see `SharedStorage`. */
 export interface SharedDisks {
+  /** At the source: the memory that decides which parts of the disks are indexed. */
+  follow(memory: Region): void;
   allow(paths: readonly string[]): void;
   close(): void;
 }

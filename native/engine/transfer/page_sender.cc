@@ -83,6 +83,9 @@ void PageSender::AddBatch(const PageSet& pages) {
   if (references_ == nullptr && own_chooser_ == nullptr) {
     const StorageIndexes indexes = link_->content().StorageIndexesOf(name_);
     if (!indexes.empty()) references_ = std::make_unique<SentReferences>(indexes, page_count());
+    for (const auto& index : indexes) {
+      if (region_->mapped()) index->Follow(region_);
+    }
   }
   if (references_ != nullptr) references_->Queued(pages);
   batches_.Add(pages, slice_pages, core_.next() - 1);

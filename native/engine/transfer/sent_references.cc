@@ -29,7 +29,10 @@ void SentReferences::Tick(uint64_t now_us, const SenderState& sender) {
     has_referenced_ = has_refusal_ = false;
   }
   is_allowed_ = sender.is_encoded && account_.allows();
-  for (const auto& index : indexes_) index->SetReading(is_allowed_ && sender.has_pages);
+  for (const auto& index : indexes_) {
+    if (is_allowed_) index->SetPageUs(WholeBytes() / account_.wire_bytes_per_us());
+    index->SetReading(is_allowed_ && sender.has_pages);
+  }
 }
 
 uint64_t SentReferences::Sum(uint64_t (StorageIndex::*counter)() const) const {

@@ -2,6 +2,8 @@
  * References to disks that both hosts can read: a memory page that equals a block of such a disk is
  * read by the receiver instead of being sent. No call here waits for the storage, or fails with it.
  */
+import type { Completion } from '../../util/errors.ts';
+import type { Region } from '../memory.ts';
 import type { TransferIdentity } from './transfers.ts';
 
 /** For each disk file, the key in hex with which both hosts hash its blocks. */
@@ -23,6 +25,11 @@ export interface SharedStorage {
    * that ends this.
    */
   use(transfer: TransferIdentity, secrets: BlockHashKeyByFile, indexBytesMax: number): () => void;
+  /**
+   * For a transfer whose pages come from a queue: a sample of the memory shows which parts of the
+   * files are worth reading. `open` is called only if the transfer uses any.
+   */
+  follow(transfer: TransferIdentity, open: (done: Completion<Region | null>) => void): void;
 }
 
 export interface SharedStorageOffer {

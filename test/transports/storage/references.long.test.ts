@@ -44,6 +44,15 @@ describe('on healthy storage', () => {
     assert.ok(sent.duplicatePages > 256 && sent.duplicatePages <= 512, `${sent.duplicatePages}`);
   });
 
+  test('of a disk that is mostly not cached, the cached part is read and little of the rest', async () => {
+    const uncached = Buffer.alloc(62 * MIB, 'not cached');
+    const [sent] = await sendMemory({
+      sourceFile: disk('cold', Buffer.concat([uncached, MEMORY, uncached])),
+    });
+    assert.ok(sent.referencedBytes > MEMORY.length / 2, JSON.stringify(sent));
+    assert.ok(sent.indexedBytes < 40 * MIB, JSON.stringify(sent));
+  });
+
   test('pages of a disk that changed after it was indexed are sent in full', async () => {
     const sourceFile = disk('changing');
     let hasChanged = false;

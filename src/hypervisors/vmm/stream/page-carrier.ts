@@ -171,7 +171,10 @@ export class PageCarrier implements MigrationStreamCarrier {
     } finally {
       region.close();
     }
-    link.cache?.((done) => completeFromPromise(() => this.#openPrivateRam(), done));
+    const openRam = (done: Completion<NativeRegion | null>): void =>
+      completeFromPromise(() => this.#openPrivateRam(), done);
+    link.storage?.follow(transfer, openRam);
+    link.cache?.(openRam);
   }
 
   /**
