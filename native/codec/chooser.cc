@@ -80,6 +80,9 @@ double PredictRatio(double ratio, const Step& from, const Step& to) {
   return std::pow(ratio, std::log(to.ratio) / std::log(from.ratio));
 }
 
+// On a wire that LZ4 cannot always fill, uncompressed chunks take turns with compressed ones.
+size_t CheapestStep(double wire_rate) { return wire_rate > kAlwaysCompressedBelow ? 0 : kLz4Step; }
+
 }  // namespace
 
 CodecChooser::Recent::Recent()
@@ -144,10 +147,10 @@ void CodecChooser::AdjustBias(bool is_link_full) {
   // A slow receiver fills the queue too, and no codec helps against that.
   const bool is_wire_full = is_link_full && is_wire_busy_;
   const size_t best = BestStep();
-  if (best < kLz4Step) return;
+  if (best < CheapestStep(wire_rate_)) return;
   // Where there is time for a thorough codec, the link waits for something else, such as storage.
   // LZ4 would then add half again to the bytes, and gain little.
-  const size_t least = best >= kThoroughStep ? kZstdStep : kLz4Step;
+  const size_t least = best >= kThoroughStep ? kZstdStep : CheapestStep(wire_rate_);
   // The steps above the thorough one each cost about twice as much.
   const double most = best < kThoroughStep ? kBiasMax : 1;
   bias_ = std::clamp(bias_ + (is_wire_full ? kBiasStep : -kBiasStep),
@@ -155,10 +158,10 @@ void CodecChooser::AdjustBias(bool is_link_full) {
 }
 
 size_t CodecChooser::BiasedStep() const {
-  const size_t best = BestStep();
-  if (best < kLz4Step) return best;
+  const size_t best = BestStep(), cheapest = CheapestStep(wire_rate_);
+  if (best < cheapest) return best;
   const double step = std::round(static_cast<double>(best) + bias_);
-  return static_cast<size_t>(std::clamp<double>(step, kLz4Step, LadderOf(policy_).size() - 1));
+  return static_cast<size_t>(std::clamp<double>(step, cheapest, LadderOf(policy_).size() - 1));
 }
 
 // A thorough codec saves a part of a chunk's time on the wire. That is lost many times over

@@ -150,6 +150,13 @@ export interface BulkKeys {
   readonly bytesPerKey?: number;
 }
 
+export interface EncoderCapacity {
+  /** The bytes of pages that one core encodes in a second, as measured on this host. */
+  readonly bytesPerSecPerCore: number;
+  readonly idleCores: number;
+  readonly threadsMax: number;
+}
+
 /** All bulk transfers to and from one peer, over any number of attached streams. */
 export interface BulkLink {
   readonly peer: string;
@@ -171,6 +178,8 @@ export interface BulkLink {
   /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */
   setCodecPolicy(policy: CodecPolicy): void;
   codecPolicy(): CodecPolicy;
+  /** What this host could encode now. */
+  encoderCapacity(): EncoderCapacity;
   /**
    * Sends `bytes` of filler, which the peer discards, to measure the network. Pages wait until the
    * probe is closed. Null while a transfer of pages is open, and over RDMA. Absent if unsupported.

@@ -59,6 +59,7 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
 
 class NativeBulkTransport implements BulkTransport {
   readonly #engine: NativeEngine;
+  readonly #threads: number;
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();
   readonly #cache: NativeContentCache | null;
@@ -68,6 +69,7 @@ class NativeBulkTransport implements BulkTransport {
   #isClosed = false;
 
   constructor(threads: number, options: NativeBulkOptions) {
+    this.#threads = threads;
     this.#cache = options.contentCache ?? null;
     this.#canUseDiskReferences = options.diskReferences ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
@@ -133,6 +135,7 @@ class NativeBulkTransport implements BulkTransport {
       this.#cache,
       id,
       options,
+      this.#threads,
     );
     if (this.#canUseDiskReferences) link.storage = createNativeSharedStorage(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);

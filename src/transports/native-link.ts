@@ -26,6 +26,7 @@ import type {
   ByteSender,
   ByteSendOptions,
   CodecPolicy,
+  EncoderCapacity,
   LocalEndpoint,
   PageReceiveCounters,
   PageReceiveOptions,
@@ -44,6 +45,7 @@ import type {
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
+import { measureEncoderCapacity } from './encoder-capacity.ts';
 import { openBandwidthProbe, setCodecPolicy } from './native-encoding.ts';
 import { engineEventError, transferClosedError } from './native-errors.ts';
 import { NativePipeReader, NativePipeWriter, type PipeTransfer } from './native-pipes.ts';
@@ -85,6 +87,7 @@ export class NativeBulkLink implements BulkLink {
   readonly #onSend: BulkLinkOptions['onSend'];
   readonly #transferListeners: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;
+  readonly #encoderThreadsMax: number;
   #lastCounters: BulkLinkCounters = NO_LINK_COUNTERS;
   #codecPolicy: CodecPolicy = { kind: 'raw' };
 
@@ -94,7 +97,9 @@ export class NativeBulkLink implements BulkLink {
     cache: NativeContentCache | null,
     id: number,
     { peer, onSend }: BulkLinkOptions,
+    encoderThreadsMax: number,
   ) {
+    this.#encoderThreadsMax = encoderThreadsMax;
     this.#onSend = onSend;
     this.#engine = engine;
     this.#transferListeners = transferListeners;
@@ -119,6 +124,10 @@ export class NativeBulkLink implements BulkLink {
   setCodecPolicy(policy: CodecPolicy): void {
     setCodecPolicy(this.#engine, this.id, policy);
     this.#codecPolicy = policy;
+  }
+
+  encoderCapacity(): EncoderCapacity {
+    return measureEncoderCapacity(this.#encoderThreadsMax);
   }
 
   codecPolicy(): CodecPolicy {

@@ -120,6 +120,21 @@ test('the codec gets cheaper while the link waits for data, and stronger while t
   assert.equal(after(fast, 1000, true), 'zstd:2');
 });
 
+test('where the encoders cannot fill the wire, a mix with raw chunks beats either kind alone', () => {
+  const [wire, workers] = [1250e6, 2];
+  const chooser = chooserAt(wire, workers);
+  const chunks = 2000;
+  let [encodedAtSec, sentAtSec] = [0, 0];
+  for (let i = 0; i < chunks; i += 1) {
+    const isLinkFull = sentAtSec - encodedAtSec > (8 * MIB) / wire;
+    const { cpuUs, encodedBytes } = run(chooser.next(isLinkFull));
+    encodedAtSec += cpuUs / 1e6 / workers;
+    sentAtSec = Math.max(sentAtSec, encodedAtSec) + encodedBytes / wire;
+  }
+  const bytesPerSec = (chunks * MIB) / sentAtSec;
+  assert.ok(bytesPerSec > 1.2 * wire, `${bytesPerSec} bytes a second`);
+});
+
 test('a slow, strong codec is used only while enough data is queued to keep the link busy', () => {
   const codecsAt = (wireBytesPerSec: number): string[] =>
     [0, 300e3, 1.2e6, 4e6].map((bytes) =>

@@ -16,6 +16,7 @@ import type {
   ByteSender,
   ByteSendOptions,
   CodecPolicy,
+  EncoderCapacity,
   PageReceiveOptions,
   PageReceiver,
   PageSender,
@@ -131,6 +132,10 @@ export class SimBulkLink implements BulkLink {
 
   codecPolicy(): CodecPolicy {
     return this.#transferHost.codec;
+  }
+
+  encoderCapacity(): EncoderCapacity {
+    return { bytesPerSecPerCore: 400e6, idleCores: 2, threadsMax: 2 };
   }
 
   shareContent(): void {

@@ -1,10 +1,11 @@
 /** Gathers the facts for the rule of `protocols/link/encoding.ts`, and applies its choice. */
 
 import type { LinkMode } from '../../ports/link-mode.ts';
-import type { BandwidthProbe, BulkLink } from '../../ports/transport.ts';
+import type { BandwidthProbe, BulkLink, EncoderCapacity } from '../../ports/transport.ts';
 import {
   chooseEncoding,
   type EncodingFacts,
+  encoderRateOf,
   isBandwidthProbeUseful,
 } from '../../protocols/link/encoding.ts';
 import { NetworkRateEstimator, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
@@ -16,16 +17,20 @@ import type { LinksOptions } from './options.ts';
 const PROBED_TRANSFER_BYTES_MIN = 8 * PROBE_BYTES;
 const PROBE_POLL_US = 5_000;
 
-type CodecSettings = Pick<EncodingFacts, 'mode' | 'isModePinned' | 'limitBytesPerSec'>;
+type CodecSettings = Pick<EncodingFacts, 'mode' | 'isModePinned' | 'limitBytesPerSec'> & {
+  readonly isCpuLimited?: boolean;
+};
 
 export class LinkCodecSelector {
   readonly #linksOptions: LinksOptions;
   readonly #peer: string;
-  readonly #networkRate = new NetworkRateEstimator();
+  readonly #networkRate = new NetworkRateEstimator((rate) => rate < this.#encoderBytesPerSec);
   /** The migrations that asked for encoding because they do not converge. */
   readonly #migrationIdsForcingEncoding = new Set<string>();
   #settings: CodecSettings;
   #bulk: BulkLink | null = null;
+  /** From before the last transfer, whose own work would count as load. */
+  #capacity: EncoderCapacity = { bytesPerSecPerCore: 0, idleCores: 0, threadsMax: 0 };
   #activeProbe: { readonly probe: BandwidthProbe; readonly startedAtUs: number } | null = null;
 
   constructor(links: LinksOptions, peer: string, mode: LinkMode) {
@@ -37,6 +42,7 @@ export class LinkCodecSelector {
   /** Takes a new bulk link. What was learned over the last one is kept. */
   prepare(bulk: BulkLink): void {
     this.#bulk = bulk;
+    this.#capacity = bulk.encoderCapacity();
     this.#applyCodecPolicy();
   }
 
@@ -60,6 +66,8 @@ export class LinkCodecSelector {
   /** Probes the network if need be, while the destination prepares for the transfer. */
   probeBeforeTransfer(bytes: number, context: LinkContext): void {
     const nowUs = context.nowUs();
+    this.#capacity = this.#bulk?.encoderCapacity() ?? this.#capacity;
+    this.#applyCodecPolicy();
     if (this.#activeProbe !== null || this.#networkRate.isRateFresh(nowUs)) return;
     if (bytes < PROBED_TRANSFER_BYTES_MIN || !isBandwidthProbeUseful(this.#encodingFacts())) return;
     const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
@@ -119,10 +127,15 @@ export class LinkCodecSelector {
     context.effect(() => this.#linksOptions.log?.(fields, text));
   }
 
+  get #encoderBytesPerSec(): number {
+    return encoderRateOf(this.#capacity, this.#settings.isCpuLimited ?? false);
+  }
+
   #encodingFacts(): EncodingFacts {
     const networkBytesPerSec = this.#networkRate.bytesPerSec;
     return {
       networkBytesPerSec,
+      encoderBytesPerSec: this.#encoderBytesPerSec,
       isEncodingForced: this.#migrationIdsForcingEncoding.size > 0,
       ...this.#settings,
     };

@@ -102,7 +102,11 @@ export class LinkModeController {
 
   setLimit(limit: LinkBandwidthLimit): void {
     this.#limitBytesPerSec = limit.bytesPerSec;
-    this.codecSelector.set({ limitBytesPerSec: limit.configuredBytesPerSec ?? 0 });
+    const { bytesPerSec, configuredBytesPerSec = bytesPerSec } = limit;
+    this.codecSelector.set({
+      limitBytesPerSec: limit.configuredBytesPerSec ?? 0,
+      isCpuLimited: bytesPerSec !== configuredBytesPerSec,
+    });
   }
 
   /** Applies the current mode's settings to a new bulk link. */

@@ -4,7 +4,7 @@
  * chunk's codec (`native/codec/chooser.h`).
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
-import type { CodecPolicy } from '../../ports/transport.ts';
+import type { CodecPolicy, EncoderCapacity } from '../../ports/transport.ts';
 
 /** Both are in bytes per second, and 0 is unlimited. */
 export interface LinkBandwidthLimit {
@@ -22,17 +22,25 @@ export interface EncodingFacts {
   readonly isModePinned: boolean;
   /** Null while unknown. */
   readonly networkBytesPerSec: number | null;
+  /** See `encoderRateOf`. A wire that carries more gains little, and loses zero-copy. */
+  readonly encoderBytesPerSec: number;
   /** 0 is unlimited. */
   readonly limitBytesPerSec: number;
   /** A migration that does not converge has asked for encoding. */
   readonly isEncodingForced: boolean;
 }
 
-/** About what one core encodes. A wire that carries more gains little, and loses zero-copy. */
-const ENCODER_BYTES_PER_SEC = 400e6;
+/** QEMU, its relay and the streams need this many, whether or not the pages are encoded. */
+const SENDING_CORES = 1;
 
-export function isSlowerThanEncoder(bytesPerSec: number): boolean {
-  return bytesPerSec < ENCODER_BYTES_PER_SEC;
+/**
+ * The bytes of pages that the host can encode in a second. It counts on one core even if none is
+ * idle, which the scheduler grants, and on no more if the operator limits the agent's CPU time.
+ */
+export function encoderRateOf(capacity: EncoderCapacity, isCpuLimited: boolean): number {
+  const { bytesPerSecPerCore, idleCores, threadsMax } = capacity;
+  const spareCores = isCpuLimited ? 0 : Math.min(threadsMax, idleCores - SENDING_CORES);
+  return bytesPerSecPerCore * Math.max(1, spareCores);
 }
 
 export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
@@ -51,22 +59,18 @@ export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
  * Whether a probe of the network could change the choice. A longer path is not probed, because TCP
  * needs too long to find its rate.
  */
-export function isBandwidthProbeUseful({
-  mode,
-  isModePinned,
-  limitBytesPerSec,
-}: EncodingFacts): boolean {
-  return mode === 'datacenter' && !isModePinned && !isLimitBelowEncoderRate(limitBytesPerSec);
+export function isBandwidthProbeUseful(facts: EncodingFacts): boolean {
+  return facts.mode === 'datacenter' && !facts.isModePinned && !isLimitBelowEncoderRate(facts);
 }
 
 function shouldEncode(facts: EncodingFacts): boolean {
-  const { mode, networkBytesPerSec: network } = facts;
+  const { mode, networkBytesPerSec: network, encoderBytesPerSec } = facts;
   if (facts.isEncodingForced || mode === 'internet') return true;
   if (mode === 'datacenter' && facts.isModePinned) return false;
-  const isNetworkSlow = network === null ? mode === 'hybrid' : isSlowerThanEncoder(network);
-  return isNetworkSlow || isLimitBelowEncoderRate(facts.limitBytesPerSec);
+  const isNetworkSlow = network === null ? mode === 'hybrid' : network < encoderBytesPerSec;
+  return isNetworkSlow || isLimitBelowEncoderRate(facts);
 }
 
-function isLimitBelowEncoderRate(limitBytesPerSec: number): boolean {
-  return limitBytesPerSec > 0 && isSlowerThanEncoder(limitBytesPerSec);
+function isLimitBelowEncoderRate({ limitBytesPerSec, encoderBytesPerSec }: EncodingFacts): boolean {
+  return limitBytesPerSec > 0 && limitBytesPerSec < encoderBytesPerSec;
 }

@@ -1,6 +1,5 @@
 /** What a link has learned about its network's rate, from probes and from its own transfers. */
 import type { ProbeProgress } from '../../ports/transport.ts';
-import { isSlowerThanEncoder } from './encoding.ts';
 import type { MeasurementBounds } from './path-meter.ts';
 
 /** The most filler that a probe sends. */
@@ -19,9 +18,15 @@ const RATE_TTL_US = 600_000_000;
 const SAME_RATE_TOLERANCE_FRACTION = 0.2;
 
 export class NetworkRateEstimator {
+  readonly #isSlow: (bytesPerSec: number) => boolean;
   #bytesPerSec: number | null = null;
   #freshUntilUs = 0;
   #previousSample: MeasurementBounds = { lowerBound: null, upperBound: null };
+
+  /** `isSlow` says whether a network of that rate would hold this host's encoders back. */
+  constructor(isSlow: (bytesPerSec: number) => boolean) {
+    this.#isSlow = isSlow;
+  }
 
   /** Null while unknown. */
   get bytesPerSec(): number | null {
@@ -58,10 +63,9 @@ export class NetworkRateEstimator {
     );
     const isSteadilySlow =
       nowUs - probeStartUs >= slowAfterUs &&
-      recentRates.filter(isSlowerThanEncoder).length >= SLOW_RATE_SAMPLES_MIN;
+      recentRates.filter(this.#isSlow).length >= SLOW_RATE_SAMPLES_MIN;
     const isSlowNetwork =
-      isSlowerThanEncoder(lowerQuartileRate) &&
-      (isSteadilySlow || (isTimedOut && recentRates.length > 1));
+      this.#isSlow(lowerQuartileRate) && (isSteadilySlow || (isTimedOut && recentRates.length > 1));
     if (!isComplete && !isSlowNetwork) return isTimedOut;
     this.#bytesPerSec = lowerQuartileRate;
     this.#freshUntilUs = nowUs + RATE_TTL_US;
@@ -83,7 +87,7 @@ export class NetworkRateEstimator {
     const lowerBoundBytesPerSec = Math.min(sample.lowerBound ?? 0, previous.lowerBound ?? 0);
     if (
       this.#bytesPerSec === null
-        ? !isSlowerThanEncoder(lowerBoundBytesPerSec)
+        ? !this.#isSlow(lowerBoundBytesPerSec)
         : lowerBoundBytesPerSec > this.#bytesPerSec
     ) {
       this.#updateRate(lowerBoundBytesPerSec, nowUs);
@@ -95,7 +99,7 @@ export class NetworkRateEstimator {
       this.#bytesPerSec !== null && isSameRate(bytesPerSec, this.#bytesPerSec);
     if (!matchesPreviousRate) this.#bytesPerSec = bytesPerSec;
     this.#freshUntilUs =
-      matchesPreviousRate || !isSlowerThanEncoder(bytesPerSec) ? nowUs + RATE_TTL_US : 0;
+      matchesPreviousRate || !this.#isSlow(bytesPerSec) ? nowUs + RATE_TTL_US : 0;
   }
 }
 

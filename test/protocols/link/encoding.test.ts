@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import {
   chooseEncoding,
   type EncodingFacts,
+  encoderRateOf,
   isBandwidthProbeUseful,
 } from '../../../src/protocols/link/encoding.ts';
 
@@ -10,6 +11,7 @@ const FRESH: EncodingFacts = {
   mode: 'datacenter',
   isModePinned: false,
   networkBytesPerSec: null,
+  encoderBytesPerSec: 400e6,
   limitBytesPerSec: 0,
   isEncodingForced: false,
 };
@@ -31,6 +33,23 @@ test('pages are encoded instead of sent raw if the network or a bandwidth limit 
   assert.equal(chosen({ networkBytesPerSec: 1180e6, limitBytesPerSec: 30e6 }), 'encoded at 30');
   assert.equal(chosen({ networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 }), 'encoded at 30');
   assert.equal(chosen({ networkBytesPerSec: 12e6, limitBytesPerSec: 30e6 }), 'encoded at 12');
+});
+
+test('whether a fast network is worth encoding for follows from the idle cores and their speed', () => {
+  const on = (networkBytesPerSec: number, host: object, isCpuLimited = false): string => {
+    const capacity = { bytesPerSecPerCore: 400e6, idleCores: 9, threadsMax: 16, ...host };
+    return chosen({
+      networkBytesPerSec,
+      encoderBytesPerSec: encoderRateOf(capacity, isCpuLimited),
+    });
+  };
+  assert.equal(on(1180e6, {}), 'encoded at 1180');
+  assert.equal(on(11_800e6, {}), 'raw');
+  assert.equal(on(1180e6, { idleCores: 3 }), 'raw');
+  assert.equal(on(1180e6, { threadsMax: 2 }), 'raw');
+  assert.equal(on(1180e6, { bytesPerSecPerCore: 100e6 }), 'raw');
+  assert.equal(on(1180e6, {}, true), 'raw');
+  assert.equal(on(118e6, { idleCores: 0 }), 'encoded at 118');
 });
 
 test('a link in hybrid mode encodes pages until a high network rate has been measured', () => {

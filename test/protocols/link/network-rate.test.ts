@@ -5,8 +5,10 @@ import { NetworkRateEstimator, PROBE_BYTES } from '../../../src/protocols/link/n
 const MINUTE_US = 60e6;
 
 /** A rate that has seen a complete probe with these rates in MB/s. */
+const isSlow = (bytesPerSec: number): boolean => bytesPerSec < 400e6;
+
 function probed(...rates: readonly number[]): NetworkRateEstimator {
-  const network = new NetworkRateEstimator();
+  const network = new NetworkRateEstimator(isSlow);
   const progress = { deliveredBytes: PROBE_BYTES, rates: rates.map((rate) => rate * 1e6) };
   assert.ok(network.onProbeProgress(progress, 0, 0));
   return network;
@@ -36,7 +38,7 @@ test("a probe is misled neither by slow start, nor by one stall, nor by a shaper
 
 test('a partial probe can show that the network is slow, but never that it is fast', () => {
   const after = (nowMs: number, ...megabytes: readonly number[]): string => {
-    const network = new NetworkRateEstimator();
+    const network = new NetworkRateEstimator(isSlow);
     const progress = { deliveredBytes: 1e6, rates: megabytes.map((rate) => rate * 1e6) };
     if (!network.onProbeProgress(progress, 0, nowMs * 1000)) return 'goes on';
     return network.bytesPerSec === null ? 'unknown' : `${network.bytesPerSec / 1e6}`;
@@ -54,7 +56,7 @@ test('a probe over 10 ms does not take slow start for a slow network', () => {
   const endsAfter = (nowMs: number): boolean => {
     const rates = [1, 1.4, 2, 2.8, 4, 5.6, 8, 11].map((rate) => rate * 1e6);
     const progress = { deliveredBytes: 4e5, rates };
-    return new NetworkRateEstimator().onProbeProgress(progress, 0, nowMs * 1000, 10_000);
+    return new NetworkRateEstimator(isSlow).onProbeProgress(progress, 0, nowMs * 1000, 10_000);
   };
   assert.deepEqual([60, 149, 150].map(endsAfter), [false, false, true]);
 });
@@ -84,7 +86,7 @@ test('the rate estimate rises when the link exceeds it twice, but not after a si
 });
 
 test('a link with little to send is not estimated as slow', () => {
-  const network = new NetworkRateEstimator();
+  const network = new NetworkRateEstimator(isSlow);
   sample(network, false, 5, 5, 5);
   assert.equal(network.bytesPerSec, null);
   sample(network, false, 900, 800);
