@@ -62,7 +62,10 @@ test('on three hosts, domains are adopted, evacuated, prevented from starting tw
     }, 'the hook refuses virsh start');
 
     await lab.host('c').powerOff();
-    await until(() => ping(ADDRESSES.web), 'the restarted VM answers', BOOT);
+    await until(() => ping(ADDRESSES.web), 'the restarted VM answers', {
+      ...BOOT,
+      seen: () => lab.journals(),
+    });
     const target = await hostsShowing(lab, 'web');
     assert.match(target, /^[ab]$/);
     await lab.countsOn(target, 'web');
