@@ -24,6 +24,8 @@ export const SOURCE_MIGRATE_FLAGS: number =
 /** How long libvirtd gets before SIGKILL. One that has restarted waits for a frozen QEMU for ever. */
 const FROZEN_SIGKILL_GRACE_MS = 1_000;
 const SIGKILL_GRACE_MS = 15_000;
+/** A large VM takes seconds to exit, and libvirtd would see a crash if the agent died before Confirm. */
+const EXIT_BEFORE_CONFIRM_MAX_MS = 200;
 const QEMU_EXIT_POLL_INTERVAL_MS = 2;
 /** How long a stopped libvirtd is awaited. After that, the periodic look undefines the domain. */
 const UNDEFINE_ATTEMPTS_MAX = 300;
@@ -81,7 +83,10 @@ function* killFrozenSource(domain: Domain): Steps<void> {
   const releaseMonitor = hasLiveJob(domain) ? process.holdMonitor() : null;
   let confirm: PendingRequest;
   try {
-    if (releaseMonitor !== null) yield* call<void>((done) => process.kill(done));
+    if (releaseMonitor !== null) {
+      process.kill(() => {});
+      yield* waitUntil(domain, EXIT_BEFORE_CONFIRM_MAX_MS, () => !process.isAlive());
+    }
     confirm = new PendingRequest(domain, (libvirt, done) =>
       libvirt.confirmMigration(id, SOURCE_MIGRATE_FLAGS, false, done),
     );
@@ -113,11 +118,17 @@ class PendingRequest {
   }
 
   *wait(limitMs: number, endsEarly: () => boolean = () => false): Steps<void> {
-    const { clock } = this.#domain.host;
-    const endUs = clock.nowUs() + limitMs * 1000;
-    while (!this.#isAnswered && !endsEarly() && clock.nowUs() < endUs)
-      yield* sleep(clock, QEMU_EXIT_POLL_INTERVAL_MS);
+    yield* waitUntil(this.#domain, limitMs, () => this.#isAnswered || endsEarly());
   }
+}
+
+function* waitUntil(
+  { host: { clock } }: Domain,
+  limitMs: number,
+  isOver: () => boolean,
+): Steps<void> {
+  const endUs = clock.nowUs() + limitMs * 1000;
+  while (!isOver() && clock.nowUs() < endUs) yield* sleep(clock, QEMU_EXIT_POLL_INTERVAL_MS);
 }
 
 /** Returns whether libvirtd no longer knows the domain. */
