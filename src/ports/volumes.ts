@@ -130,8 +130,8 @@ export interface DomainFile {
 
 /** What the files of a domain contain. */
 export interface FileContents {
-  /** Those that the image's header names, nearest first. */
-  backingFilesOf(file: string, done: Completion<readonly string[]>): void;
+  /** Those that the image's header names, nearest first. Null if a header cannot be read. */
+  backingFilesOf(file: string, done: Completion<readonly string[] | null>): void;
   /** A large file is only sampled. Null if the file cannot be read. */
   fingerprint(file: string, done: Completion<FileFingerprint | null>): void;
   /** Whether this host's file provably has other content. */

@@ -74,7 +74,7 @@ test("another spelling of the path, or a claim that it is shared, does not reach
   fs.symlinkSync('nvram', join(root, 'b/link'));
   for (const path of ['b/nvram//spelled.fd', 'b/nvram/./spelled.fd', 'b/link/spelled.fd'])
     await assert.rejects(migrate(source, `${root}/${path}`), /"other" uses that path too/);
-  await migrate(source, target, { declaredShared: ['/'] });
+  await assert.rejects(migrate(source, target, { declaredShared: ['/'] }), /"other" uses/);
   await migrate(source, relative(process.cwd(), target));
   assert.equal(read(target), 'old');
 });

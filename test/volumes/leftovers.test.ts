@@ -24,6 +24,7 @@ import { copiedDisk } from '../disks/images.ts';
 const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-leftovers-'));
 after(() => fs.rmSync(root, { recursive: true }));
 const real = realVolumeHost();
+const contents = realFileContents(undefined);
 const run = <T>(steps: Steps<T>): Promise<T> =>
   toPromise((done) => runSteps(real.clock, steps, done));
 
@@ -45,6 +46,7 @@ async function formerHost() {
     domains: [] as DomainFile[],
     isPeerUp: true,
     isStorageShared: false,
+    areHeadersReadable: true,
     /** The files that b has a copy of its own of. */
     peerFiles: ['/b/db.raw', nvram],
     peerDomains: [] as DomainFile[],
@@ -54,7 +56,11 @@ async function formerHost() {
   const peer: VolumeInspector = {
     ...real,
     machine: 'b',
-    contents: realFileContents(undefined),
+    contents: {
+      ...contents,
+      backingFilesOf: (file, done) =>
+        scene.areHeadersReadable ? contents.backingFilesOf(file, done) : done(succeeded(null)),
+    },
     domainFiles: (done) => done(succeeded(scene.peerDomains)),
     find(file, done) {
       if (scene.isStorageShared && fs.existsSync(file)) return real.find(file, done);
@@ -141,4 +147,6 @@ test("a disk that only the header of another host's overlay names is not deleted
   scene.isStorageShared = true;
   scene.peerDomains = [{ vm: 'clone', file: overlay, role: 'disk', format: 'qcow2' }];
   assert.equal((await remove())[0], '"clone" uses it on b');
+  scene.areHeadersReadable = false;
+  assert.equal((await remove())[0], 'b cannot tell whether it uses it');
 });

@@ -5,7 +5,7 @@
 
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { FileFingerprint } from '../../ports/file-content.ts';
-import type { FileContents } from '../../ports/volumes.ts';
+import type { DomainFile, FileContents } from '../../ports/volumes.ts';
 import { isPackaged } from '../../protocols/libvirt/files.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
@@ -67,14 +67,20 @@ export function* refuseDifferentReadFiles(
   }
 }
 
+export function* backingFilesOf(
+  contents: FileContents | undefined,
+  { file, format }: Pick<DomainFile, 'file' | 'format'>,
+): Steps<readonly string[] | null> {
+  if (contents === undefined || format === 'raw') return [];
+  return yield* call<readonly string[] | null>((done) => contents.backingFilesOf(file, done));
+}
+
 function* readFilesOf(contents: FileContents, spec: DomainSpec): Steps<readonly ReadFile[]> {
   const files: ReadFile[] = [];
   for (const { file, role, format } of domainContentsOf(spec)?.inventory ?? []) {
     if (!file.startsWith('/') || isPackaged(file)) continue;
-    const chain =
-      format === 'raw'
-        ? []
-        : yield* call<readonly string[]>((done) => contents.backingFilesOf(file, done));
+    // QEMU refuses an image that it cannot read either.
+    const chain = (yield* backingFilesOf(contents, { file, format })) ?? [];
     files.push(...chain.map((each) => ({ file: each, ...(role === 'disk' && { top: file }) })));
     // Another host may be writing to a shared medium.
     const isLocal = !isDeclaredShared(file, spec.sharedDisks);

@@ -10,6 +10,7 @@ import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
 import { call, type Steps, trySteps } from '../../util/steps.ts';
+import { backingFilesOf } from './read-files.ts';
 import type { TargetUser, TargetVolume, VolumeAnswerTo, VolumeRequest } from './requests.ts';
 
 /** Returns each host's answer, without the hosts that are down. */
@@ -46,18 +47,17 @@ function* findInChain(
   { file, format }: DomainFile,
   target: TargetVolume,
 ): Steps<string | null> {
-  const { contents } = host;
-  const backingFiles =
-    contents && format !== 'raw'
-      ? yield* call<readonly string[]>((done) => contents.backingFilesOf(file, done))
-      : [];
-  for (const each of [file, ...backingFiles]) {
+  const backingFiles = yield* backingFilesOf(host.contents, { file, format });
+  for (const each of [file, ...(backingFiles ?? [])]) {
     const found = yield* call<FoundVolume | null>((done) => host.find(each, done));
     if (found === null) continue;
     const isSameLocalVolume = target.machine === host.machine && target.localId === found.localId;
     if (isSameLocalVolume || overlaps(found.identity, target.identity)) return each;
   }
-  return null;
+  if (backingFiles !== null) return null;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', `cannot read the backing chain of ${file}`, {
+    hint: 'Check its storage.',
+  });
 }
 
 export function* refuseTargetVolumesInUse(

@@ -14,7 +14,7 @@ export function realFileContents(socket: string | undefined): FileContents {
   return {
     backingFilesOf: (file, done) =>
       completeFromPromise(
-        async () => (await readBackingChain(file).catch(nullUnlessHung))?.slice(1) ?? [],
+        async () => (await readBackingChain(file).catch(nullUnlessHung))?.slice(1) ?? null,
         done,
       ),
     fingerprint: (file, done) => completeFromPromise(() => readFileFingerprint(file, true), done),

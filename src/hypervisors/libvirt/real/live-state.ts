@@ -69,9 +69,8 @@ async function versionOf(path: string): Promise<StateVersion | null> {
 async function admit(socket: string, domain: XmlElement, description: Description): Promise<void> {
   const { name: vm, launch, logged } = description;
   const nvram = await nvramToReplace(domain, launch);
-  const states = filesOfDomain(domain).filter(
-    (each) => isFirmwareState(each) && !isDeclaredShared(each.file, launch.declaredShared),
-  );
+  // Also those that the source declares shared, because QEMU would write to them all the same.
+  const states = filesOfDomain(domain).filter(isFirmwareState);
   if (states.length === 0) return;
   const domainFiles = await listDomainFiles(socket);
   for (const { name, file: path } of states) {
@@ -100,10 +99,7 @@ async function receiveNvram(
   await left.note(vm, async () => [file]);
 }
 
-/**
- * Null if this host sees the source's own file, or has an equal one. Also for a path that the source
- * declares shared, because `admit` does not look for other users of that.
- */
+/** Null if this host sees the source's own file, is told so, or has an equal one. */
 async function nvramToReplace(
   domain: XmlElement,
   { nvram, sharedNvram, declaredShared }: DomainLaunch,
