@@ -1,9 +1,11 @@
 /** What a host refuses to send or to receive of a stopped VM, on real files. */
+
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
+import { dropOldSnapshots } from '../../src/hypervisors/libvirt/mirrored-snapshots.ts';
 import { openSnapshotStore } from '../../src/hypervisors/libvirt/real/snapshots.ts';
 import { findStateFiles } from '../../src/hypervisors/libvirt/real/state-files.ts';
 import { StoppedDomainDriver } from '../../src/hypervisors/libvirt/real/stopped-vm.ts';
@@ -14,13 +16,14 @@ import { realStoppedVmHost } from '../../src/hypervisors/stopped/real/host.ts';
 import { fingerprintOfImage } from '../../src/hypervisors/storage/image-files.ts';
 import { writeRecords } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import type { MigrationRequestOptions } from '../../src/ports/hypervisor.ts';
-import type { Snapshot } from '../../src/ports/libvirt/daemon.ts';
+import type { LibvirtConnection, Snapshot } from '../../src/ports/libvirt/daemon.ts';
 import type { VmFile } from '../../src/ports/stopped-vm.ts';
 import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { selectFiles } from '../../src/protocols/vms/stopped/files.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-stopped-'));
 after(() => rmSync(dataDir, { recursive: true }));
@@ -185,6 +188,10 @@ test("a stopped domain's snapshots are defined once, kept if refused, and delete
   refusedName = '';
   await driver.install('db', domain);
   assert.deepEqual([listed.length, store.has(uuid)], [2, false]);
-  await driver.undefine('db', domain);
+  const host = { keepDefinition: answer() };
+  const libvirt = connection as unknown as LibvirtConnection;
+  await toPromise((done) =>
+    runStepsWithoutClock(dropOldSnapshots(host, libvirt, { name: 'db', uuid }, listed), done),
+  );
   assert.deepEqual(deleted, ['child', 'parent']);
 });
