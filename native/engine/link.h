@@ -71,7 +71,8 @@ class Link {
   void Attach(Stream* stream);
   void StreamGone(Stream* stream);
   void SetMaxBandwidth(uint64_t bytes_per_sec);
-  // The transfer's next `bytes` go first, and do not wait for the bandwidth limit, but count for it.
+  // The transfer's next `bytes` go first, and do not wait for the bandwidth limit, but count for
+  // it.
   void Expedite(uint64_t transfer_id, uint64_t bytes);
   // Applies the settings to every stream, from the next chunk on. Returns 0, or the negative errno
   // of the first socket that rejected them. The other sockets are still changed.
