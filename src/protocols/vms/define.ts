@@ -1,6 +1,7 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
 
 import type { DefineOptions, VmSpec } from '../../ports/vms.ts';
+import type { DwcpError } from '../../util/errors.ts';
 import { formatPendingError } from '../ownership/upgrade.ts';
 import { isDeletedDomain } from './domains/mirror.ts';
 import { managedByLibvirtError, undefinedVmError } from './errors.ts';
@@ -19,13 +20,19 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
   keeping: ['exempting', 'writing', 'ended'],
   catchingUp: ['keeping', 'writing', 'ended'],
   exempting: ['writing', 'ended'],
-  writing: ['ended'],
+  writing: ['catchingUp', 'ended'],
   ended: [],
 };
+
+/** The home may report a domain's last state, and then its deletion. */
+const DOMAIN_CONFLICTS_MAX = 2;
 
 export class Define extends Procedure<Phase, void> {
   readonly #spec: VmSpec | null;
   readonly #options: DefineOptions;
+  /** The domain that had the name when this began. */
+  #uuid: string | undefined;
+  #conflictCount = 0;
 
   /** `spec` is the VM's new definition; null removes the definition. */
   constructor(
@@ -37,6 +44,16 @@ export class Define extends Procedure<Phase, void> {
     super(vm, knowledge, TRANSITIONS);
     this.#spec = spec;
     this.#options = options;
+  }
+
+  /** A domain's home updates its definition by itself, as just after `virsh undefine`. */
+  protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
+    this.#conflictCount += 1;
+    const uuid = this.knowledge.domains.get(this.vm)?.spec.uuid;
+    const isSameDomain = uuid !== undefined && uuid === this.#uuid;
+    return isSameDomain && this.phase === 'writing' && this.#conflictCount <= DOMAIN_CONFLICTS_MAX
+      ? this.enter('catchingUp', { type: 'catchUp' })
+      : this.fail(error);
   }
 
   protected advance(phase: Phase | 'new'): VmEffects<void> {
@@ -51,6 +68,8 @@ export class Define extends Procedure<Phase, void> {
       case 'exempting': {
         if (this.#spec === null && !knowledge.isDefined(vm)) return this.fail(undefinedVmError(vm));
         const uuid = knowledge.domains.get(vm)?.spec.uuid;
+        this.#uuid ??= uuid;
+        if (uuid !== undefined && uuid !== this.#uuid) return this.fail(managedByLibvirtError(vm));
         const isInUse = this.#spec !== null || knowledge.log().get(vm) !== null;
         if (uuid !== undefined && isInUse && !isDeletedDomain(vm, knowledge))
           return this.fail(managedByLibvirtError(vm));

@@ -215,6 +215,18 @@ test('releasing a domain is retried once if a concurrent update changes its defi
   assert.deepEqual(release.slice(4), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
+test("undefining a domain is retried after its home's report, but spares a new domain of that name", () => {
+  const conflict: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
+  const afterConflict = (newUuid: string) => {
+    const scene = sceneOf('a');
+    const undefine = new Define('d', null, scene.known);
+    assert.equal(steps(undefine, BEGIN, DONE, DONE, DONE).at(-1), 'putDefinition');
+    scene.domains.set('d', { spec: { ...SPEC, uuid: newUuid, isDeleted: true }, autostart: false });
+    return steps(undefine, conflict)[0];
+  };
+  assert.deepEqual([afterConflict(uuid), afterConflict('another')], ['catchUp', 'ERR_DWCP_USAGE']);
+});
+
 test('releasing a claimed domain defines it in libvirt first, and leaves no owner', () => {
   const release = new ReleaseDomain('d', sceneOf('b', 'a').known);
   const all = steps(release, BEGIN, DONE, DONE, DONE, DONE, DONE);
