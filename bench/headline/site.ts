@@ -1,12 +1,14 @@
 /** The three stock hosts on which the headline runs. Every migration leaves host a. */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
+import { parseGuardedUuids } from '../../src/hypervisors/libvirt/real/hook-program.ts';
 import type { LinkMode } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
 import { checkout } from '../../src/util/checkout.ts';
 import { EXCHANGE, type LabHost } from '../libvirt/cluster/host.ts';
 import { type LibvirtCluster, withLibvirtCluster } from '../libvirt/cluster/lab.ts';
 import { sum } from '../statistics.ts';
+import { until } from '../until.ts';
 import { savedGuestsDirectory } from './guests/cache.ts';
 import type { Link } from './links.ts';
 import { REMOTE_STORAGE_PACKAGES } from './remote-storage.ts';
@@ -26,6 +28,8 @@ export interface SiteOptions {
 
 const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
 const HOOK_ASIDE = '/etc/libvirt/dwcp-hook';
+/** A restarted agent keeps a released domain in its hook for a minute. */
+const HOOK_EMPTY_WITHIN_MS = 90_000;
 
 /** Links with the same key can take turns on one site. */
 export function siteKeyOf({ network, carriesStorage }: Link): string {
@@ -109,6 +113,7 @@ export class Site {
   /** A host without dwcp has no hook, so virsh must not wait for one. */
   async withoutHook<T>(work: () => Promise<T>): Promise<T> {
     const hooked = this.lab.hosts.filter((host) => existsSync(host.file(HOOK)));
+    await untilHooksGuardNothing(hooked);
     for (const host of hooked) renameSync(host.file(HOOK), host.file(HOOK_ASIDE));
     try {
       const result = await work();
@@ -157,4 +162,13 @@ async function allowTls(lab: LibvirtCluster): Promise<void> {
       echo '[overrides]' >> /etc/gnutls/config
       printf 'tls-disabled-cipher = %s\\n' AES-256-GCM CHACHA20-POLY1305 >> /etc/gnutls/config`);
   }
+}
+
+/** An agent puts its hook back for as long as that guards a domain. */
+async function untilHooksGuardNothing(hosts: readonly LabHost[]): Promise<void> {
+  const guardsDomain = (host: LabHost): boolean =>
+    parseGuardedUuids(readFileSync(host.file(HOOK), 'utf8')).length > 0;
+  await until(() => !hosts.some(guardsDomain), 'the hooks drop the released domains', {
+    withinMs: HOOK_EMPTY_WITHIN_MS,
+  });
 }
