@@ -86,6 +86,15 @@ export function sleep(clock: Clock, ms: number): Steps<void> {
   });
 }
 
+/** Polls until `isOver` holds or the time is up. The caller looks again to learn which. */
+export function* sleepUntil(
+  clock: Clock,
+  isOver: () => boolean,
+  { endUs, everyMs }: { readonly endUs: number; readonly everyMs: number },
+): Steps<void> {
+  while (!isOver() && clock.nowUs() < endUs) yield* sleep(clock, everyMs);
+}
+
 /** Runs the steps to their end. `done` is never called synchronously. */
 export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>): void {
   let isStarting = true;

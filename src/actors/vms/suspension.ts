@@ -7,7 +7,7 @@ import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import { isQuorum } from '../../protocols/ownership/suspension.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { armedHostsOf, suspensionRefusal } from '../../protocols/vms/protection/suspension.ts';
-import { call, type Steps, sleep } from '../../util/steps.ts';
+import { call, type Steps, sleep, sleepUntil } from '../../util/steps.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 
 export interface SuspensionDependencies {
@@ -129,8 +129,7 @@ export class FailoverSuspender {
     return this.#dependencies.clock.nowUs() + waitMs * 1000;
   }
 
-  *#waitUntil(endUs: number, isOver: () => boolean): Steps<void> {
-    const { clock } = this.#dependencies;
-    while (!isOver() && clock.nowUs() < endUs) yield* sleep(clock, POLL_INTERVAL_MS);
+  #waitUntil(endUs: number, isOver: () => boolean): Steps<void> {
+    return sleepUntil(this.#dependencies.clock, isOver, { endUs, everyMs: POLL_INTERVAL_MS });
   }
 }

@@ -8,7 +8,7 @@ import {
   MIGRATE_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import type { Completion } from '../../util/errors.ts';
-import { call, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { call, type Steps, sleep, sleepUntil, tryCall } from '../../util/steps.ts';
 import { keepDefinitionIfChanged } from './changed-definition.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
@@ -122,13 +122,9 @@ class PendingRequest {
   }
 }
 
-function* waitUntil(
-  { host: { clock } }: Domain,
-  limitMs: number,
-  isOver: () => boolean,
-): Steps<void> {
-  const endUs = clock.nowUs() + limitMs * 1000;
-  while (!isOver() && clock.nowUs() < endUs) yield* sleep(clock, QEMU_EXIT_POLL_INTERVAL_MS);
+function waitUntil({ host }: Domain, limitMs: number, isOver: () => boolean): Steps<void> {
+  const endUs = host.clock.nowUs() + limitMs * 1000;
+  return sleepUntil(host.clock, isOver, { endUs, everyMs: QEMU_EXIT_POLL_INTERVAL_MS });
 }
 
 /** Returns whether libvirtd no longer knows the domain. */

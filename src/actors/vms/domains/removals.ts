@@ -15,7 +15,7 @@ import type { HostKnowledge } from '../../../protocols/vms/procedure.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { GUEST_NAME_RULE, isGuestName } from '../../../util/input/name.ts';
 import { shell } from '../../../util/shell.ts';
-import { call, type Steps, sleep } from '../../../util/steps.ts';
+import { call, type Steps, sleepUntil } from '../../../util/steps.ts';
 import { changeRejectedError } from '../../consensus/change-errors.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
 import type { Definition } from '../../definitions/definition.ts';
@@ -84,7 +84,7 @@ export class DomainRemovals {
     const knowledge = this.#dependencies.knowledge();
     const endUs = clock.nowUs() + EXIT_WAIT_US;
     const isBusy = (): boolean => this.#vmsBeingRenamed.has(vm) || knowledge.log().get(vm) !== null;
-    while (isBusy() && clock.nowUs() < endUs) yield* sleep(clock, POLL_INTERVAL_MS);
+    yield* sleepUntil(clock, () => !isBusy(), { endUs, everyMs: POLL_INTERVAL_MS });
     if (isBusy()) throw stillInUseError(vm);
     if (knowledge.domains.get(vm) === null) return;
     this.#vmsBeingRenamed.add(vm);
