@@ -222,7 +222,8 @@ export class GuestTable {
   /** For a process that has exited. Returns true if its VM may run elsewhere, and so stays registered. */
   keepIfMigratedAway(reference: GuestReference, epoch: number, context: NodeContext): boolean {
     const { hypervisors, endReports, storage } = this.#options;
-    const fault = migratedAwayFault(hypervisors, reference);
+    const cause = hypervisors.get(reference.kind)?.exitCauseOf(reference);
+    const fault = migratedAwayFault(reference, cause);
     if (fault === null) return false;
     context.effect(() => {
       reportFault(this.#options, fault);

@@ -172,14 +172,15 @@ class StartupVmRecovery {
     if (found.value !== null) return void this.#guests.set(name, { guest: found.value, ...facts });
     // A frozen VM was in a migration of dwcp's, whose outcome the log knows.
     const isFrozen = this.#frozenGuestNames.has(name);
-    const migratedAway = isFrozen ? null : migratedAwayFault(this.#hypervisors, reference);
+    const hypervisor = this.#hypervisors.get(reference.kind);
+    const cause = isFrozen ? 'unknown' : hypervisor?.exitCauseOf(reference);
+    const migratedAway = migratedAwayFault(reference, cause);
     this.#faults.push(migratedAway ?? processGoneError(reference));
     if (migratedAway !== null) {
       this.#endReports?.addStopWithoutProcess(name, epoch);
       return yield* this.#removeRecord(`guest/${name}`);
     }
-    const cause = this.#hypervisors.get(reference.kind)?.exitCauseOf(reference);
-    this.#endReports?.addUnwatched(name, epoch, isFrozen ? 'unknown' : cause);
+    this.#endReports?.addUnwatched(name, epoch, cause);
     const offRecord = { epoch, isEnded: true };
     if (epoch >= (this.#offRecords.get(name)?.epoch ?? 0)) this.#offRecords.set(name, offRecord);
     yield* call((done) =>
