@@ -235,7 +235,7 @@ export class ConvergenceLadder {
     return { action: 'help', help, reason: `${describeConvergenceMeasure(help)}: ${reason}` };
   }
 
-  /** Records that the caller has eased the throttle for good. */
+  /** Records that the caller has eased the throttle for the rest of the migration. */
   onThrottleLimited(percent: number, why: string): string {
     const text = `${describeConvergenceMeasure({ type: 'throttle', percent })}, ${why}`;
     this.throttle.limitTo(percent);
