@@ -112,7 +112,8 @@ async function migrated(qmp, path, { capabilities = {}, parameters = {}, bitmaps
   let heardMs = Date.now();
   const server = createServer((socket) => {
     const pieces = [];
-    connections.push({ socket, pieces });
+    const closed = new Promise((resolve) => socket.once('close', resolve));
+    connections.push({ socket, pieces, closed });
     socket.on('error', () => {});
     socket.on('data', (bytes) => {
       pieces.push(bytes);
@@ -126,10 +127,12 @@ async function migrated(qmp, path, { capabilities = {}, parameters = {}, bitmaps
     await qmp.ask('migrate-set-capabilities', { capabilities: list });
     await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0, ...parameters });
     await qmp.ask('migrate', { uri: `unix:${path}` });
-    await ended(qmp, connections, () => Date.now() - heardMs > QUIET_MS);
-    const streams = connections.map(({ pieces }) => Buffer.concat(pieces));
-    const isMain = (bytes) => bytes.subarray(0, 4).toString('latin1') === 'QEVM';
-    return [...streams.filter(isMain), ...streams.filter((bytes) => !isMain(bytes))];
+    const awaitsReply = () => capabilities['return-path'] && Date.now() - heardMs > QUIET_MS;
+    await ended(qmp, connections, awaitsReply);
+    // QEMU reports the end as soon as it has written everything, which may not have been read yet.
+    await Promise.all(connections.map(({ closed }) => closed));
+    const ordered = [...connections.filter(isMain), ...connections.filter((one) => !isMain(one))];
+    return ordered.map(({ pieces }) => Buffer.concat(pieces));
   } finally {
     for (const { socket } of connections) socket.destroy();
     server.close();
@@ -137,7 +140,11 @@ async function migrated(qmp, path, { capabilities = {}, parameters = {}, bitmaps
   }
 }
 
-async function ended(qmp, connections, isQuiet) {
+function isMain({ pieces }) {
+  return Buffer.concat(pieces, 4).toString('latin1') === 'QEVM';
+}
+
+async function ended(qmp, connections, awaitsReply) {
   const giveUpMs = Date.now() + GIVE_UP_MS;
   let isAnswered = false;
   while (Date.now() < giveUpMs) {
@@ -146,9 +153,9 @@ async function ended(qmp, connections, isQuiet) {
     if (status === 'failed') throw new Error(`QEMU's migration failed: ${why}`);
     const { status: runState } = await qmp.ask('query-status');
     // A paused VM and an idle stream mean that QEMU is waiting for the destination's reply.
-    if (!isAnswered && isQuiet() && /migrate/.test(runState)) {
+    if (!isAnswered && awaitsReply() && /migrate/.test(runState)) {
       isAnswered = true;
-      for (const { socket } of connections) socket.write(SHUT);
+      connections.find(isMain).socket.write(SHUT);
     }
     await delay(20);
   }
