@@ -101,6 +101,7 @@ migrations:
   allowPostcopy: null
   directUnderKvm: true
   diskReferences: true
+  sharePages: true
   maxCpuPercent: 0
   maxBandwidth: null
   network: null

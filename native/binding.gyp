@@ -35,6 +35,7 @@
         # cache
         'binding/cache_wrap.cc',
         'binding/fingerprint_sample.cc',
+        'cache/arrived_pages.cc',
         'cache/content_filler.cc',
         'cache/content_key.cc',
         'cache/content_store.cc',
@@ -62,6 +63,7 @@
         'core/link_core.cc',
         'core/page_batches.cc',
         # engine
+        'binding/engine/content_calls.cc',
         'binding/engine/counter_calls.cc',
         'binding/engine/crypto_wrap.cc',
         'binding/engine/engine_binding.cc',
@@ -139,6 +141,9 @@
         'qemu/pages/process_ram.cc',
         'qemu/pages/ram_rescan.cc',
         'qemu/pages/stream_tap.cc',
+        'qemu/multifd/channel.cc',
+        'qemu/multifd/merger.cc',
+        'qemu/multifd/piece.cc',
         'qemu/device_gate.cc',
         'qemu/multifd_parser.cc',
         'qemu/relay.cc',

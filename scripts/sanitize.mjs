@@ -113,12 +113,14 @@ const runs = [
     args: (time) => fromRealStreams('qemu-corpus', time),
   },
   ...[
-    ['qemu_relay_faults', 'address,undefined'],
-    ['qemu_relay_races', 'thread'],
-  ].map(([name, sanitize]) => ({
+    ['qemu_relay_faults', 'address,undefined', 'qemu_relay_faults.cc'],
+    ['qemu_relay_races', 'thread', 'qemu_relay_faults.cc'],
+    ['multifd_faults', 'address,undefined', 'multifd_faults.cc'],
+    ['multifd_races', 'thread', 'multifd_faults.cc'],
+  ].map(([name, sanitize, program]) => ({
     name,
     sanitize,
-    files: ['native/fuzz/qemu_relay_faults.cc', ...relay],
+    files: [`native/fuzz/${program}`, ...relay],
     seconds: 10,
     args: (time) => [String(time), seed],
   })),

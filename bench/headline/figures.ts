@@ -24,6 +24,7 @@ export const FIGURES = {
   'busiest single thread': perGb((run) => threadsOf(run).find((each) => each.isSingle)?.cpuMs ?? 0),
   'read from storage by the source': fromReceipts('bytes', (receipt) => receipt.indexedBytes),
   'read from storage by the destination': fromReceipts('bytes', (each) => each.referencedBytes),
+  'copied from other VMs': fromReceipts('bytes', (receipt) => receipt.sharedBytes),
   throttled: fromReceipts('ms', (receipt) => receipt.throttledMs),
   "an agent's private memory": {
     unit: 'bytes',

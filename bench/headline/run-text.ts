@@ -8,7 +8,11 @@ import type { Run } from './stage.ts';
 const LINES: readonly (readonly FigureName[])[] = [
   ['time', 'downtime', 'bytes', 'processor time', 'work lost', 'throttled'],
   ['time until the first pages arrive', 'time until the guests run'],
-  ['read from storage by the source', 'read from storage by the destination'],
+  [
+    'read from storage by the source',
+    'read from storage by the destination',
+    'copied from other VMs',
+  ],
 ];
 const THREADS_SHOWN = 4;
 

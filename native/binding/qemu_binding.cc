@@ -73,13 +73,20 @@ Napi::Value RoundTrip(const Napi::CallbackInfo& info) {
   return out;
 }
 
-// openProcessRam(pid, address, sizeBytes)
+// openProcessRam(pid, [{address, sizeBytes}])
 Napi::Value OpenProcessRam(const Napi::CallbackInfo& info) {
-  bool is_lossless = false;
-  const uint64_t address = info[1].As<Napi::BigInt>().Uint64Value(&is_lossless);
-  const auto size_bytes = static_cast<uint64_t>(info[2].As<Napi::Number>().Int64Value());
-  const std::vector<qemu::MappedBlock> blocks{{address, size_bytes / kPageBytes, false}};
+  const auto ranges = info[1].As<Napi::Array>();
+  std::vector<qemu::MappedBlock> blocks;
+  for (uint32_t i = 0; i < ranges.Length(); i++) {
+    const auto range = ranges.Get(i).As<Napi::Object>();
+    bool is_lossless = false;
+    const uint64_t address = range.Get("address").As<Napi::BigInt>().Uint64Value(&is_lossless);
+    const auto bytes =
+        static_cast<uint64_t>(range.Get("sizeBytes").As<Napi::Number>().Int64Value());
+    blocks.push_back({address, bytes / kPageBytes, false});
+  }
   auto ram = std::make_shared<qemu::ProcessRam>(info[0].As<Napi::Number>().Int32Value(), blocks);
+  const uint64_t size_bytes = ram->size_bytes();
   return WithNativeErrors(info.Env(), [&] {
     return RegionWrap::New(info.Env(), Region::Of(std::move(ram), size_bytes));
   });

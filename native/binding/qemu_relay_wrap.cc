@@ -39,11 +39,19 @@ qemu::RescannedBlocks RescannedBlocksOf(const Napi::Value& value) {
   return rescanned;
 }
 
+qemu::MultifdOptions MultifdOptionsOf(const Napi::Value& value) {
+  if (value.IsUndefined()) return {};
+  const auto multifd = value.As<Napi::Object>();
+  return {multifd.Get("channelCount").As<Napi::Number>().Uint32Value(),
+          multifd.Get("pid").As<Napi::Number>().Int32Value()};
+}
+
 }  // namespace
 
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuSource",
                      {InstanceMethod<&QemuSourceWrap::Pages>("pages"),
+                      InstanceMethod<&QemuSourceWrap::ChannelBytes>("channelBytes"),
                       InstanceMethod<&QemuSourceWrap::Drain>("drain"),
                       InstanceMethod<&QemuSourceWrap::ReadToEnd>("readToEnd"),
                       InstanceMethod<&QemuSourceWrap::DeferHotPages>("deferHotPages"),
@@ -54,7 +62,7 @@ QemuSourceWrap::QemuSourceWrap(const Napi::CallbackInfo& info) : ObjectWrap(info
   const std::string listen_path = info[1].As<Napi::String>();
   const std::string control_path = info[2].As<Napi::String>();
   source_.Start(info[0], listen_path, control_path, BlockChoiceOf(info[3]),
-                RescannedBlocksOf(info[4]));
+                RescannedBlocksOf(info[4]), MultifdOptionsOf(info[5]));
 }
 
 void QemuSourceWrap::Close(const Napi::CallbackInfo&) { source_.Close(); }
@@ -63,6 +71,10 @@ Napi::Value QemuSourceWrap::Pages(const Napi::CallbackInfo& info) {
   const std::shared_ptr<PageQueue> queue = source_ ? source_->pages() : nullptr;
   if (queue == nullptr) return info.Env().Null();
   return RegionWrap::New(info.Env(), Region::Of(queue, queue->page_count() * kPageBytes));
+}
+
+Napi::Value QemuSourceWrap::ChannelBytes(const Napi::CallbackInfo& info) {
+  return Napi::Number::New(info.Env(), source_ ? static_cast<double>(source_->channel_bytes()) : 0);
 }
 
 void QemuSourceWrap::Drain(const Napi::CallbackInfo&) {
@@ -103,13 +115,16 @@ void QemuTargetWrap::Close(const Napi::CallbackInfo&) { target_.Close(); }
 Napi::Value QemuTargetWrap::Ram(const Napi::CallbackInfo& info) {
   const qemu::TargetState state = target_ ? target_->state() : qemu::TargetState{};
   if (state.ram == nullptr) return info.Env().Null();
-  Napi::Array block_bytes = Napi::Array::New(info.Env(), state.blocks.size());
-  for (uint32_t i = 0; i < state.blocks.size(); i++) {
-    block_bytes.Set(i, static_cast<double>(state.blocks[i].bytes));
+  Napi::Array ranges = Napi::Array::New(info.Env());
+  for (const qemu::MappedBlock& block : state.ram->blocks()) {
+    Napi::Object range = Napi::Object::New(info.Env());
+    range.Set("address", Napi::BigInt::New(info.Env(), block.address));
+    range.Set("sizeBytes", static_cast<double>(block.pages * kPageBytes));
+    ranges.Set(ranges.Length(), range);
   }
   Napi::Object out = Napi::Object::New(info.Env());
   out.Set("region", RegionWrap::New(info.Env(), Region::Of(state.ram, state.ram->size_bytes())));
-  out.Set("blockBytes", block_bytes);
+  out.Set("ranges", ranges);
   return out;
 }
 

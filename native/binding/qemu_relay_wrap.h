@@ -18,6 +18,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
 
  private:
   Napi::Value Pages(const Napi::CallbackInfo& info);
+  Napi::Value ChannelBytes(const Napi::CallbackInfo& info);
   void Drain(const Napi::CallbackInfo& info);
   void ReadToEnd(const Napi::CallbackInfo& info);
   void DeferHotPages(const Napi::CallbackInfo& info);

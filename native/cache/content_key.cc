@@ -1,16 +1,21 @@
 #include "cache/content_key.h"
 
+#include <openssl/core_names.h>
 #include <openssl/crypto.h>
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
 
+#include <cerrno>
 #include <cstring>
+#include <system_error>
 
 #include "crypto/gcm.h"
 #include "memory/region.h"
 
 namespace dwcp {
 namespace {
+
+void Require(bool is_done) {
+  if (!is_done) throw std::system_error(ENOTSUP, std::generic_category(), "HMAC-SHA-256");
+}
 
 uint64_t Rotated(uint64_t word, int bits) { return word << bits | word >> (64 - bits); }
 
@@ -31,7 +36,15 @@ void SipRound(uint64_t* v) {
 
 ContentKey::ContentKey(const uint8_t* secret, size_t bytes) {
   uint8_t derived[32];
-  HmacSha256(secret, bytes, "dwcp content page", page_key_.data());
+  HmacSha256(secret, bytes, "dwcp content page", derived);
+  EVP_MAC* hmac = EVP_MAC_fetch(nullptr, "HMAC", nullptr);
+  if (hmac != nullptr) page_mac_.reset(EVP_MAC_CTX_new(hmac));
+  EVP_MAC_free(hmac);
+  char digest[] = "SHA256";
+  const OSSL_PARAM parameters[] = {
+      OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest, 0),
+      OSSL_PARAM_construct_end()};
+  Require(page_mac_ && EVP_MAC_init(page_mac_.get(), derived, sizeof derived, parameters) == 1);
   HmacSha256(secret, bytes, "dwcp content fingerprint", derived);
   std::memcpy(fingerprint_key_.data(), derived, sizeof fingerprint_key_);
   HmacSha256(secret, bytes, "dwcp content tenant", derived);
@@ -39,16 +52,14 @@ ContentKey::ContentKey(const uint8_t* secret, size_t bytes) {
   OPENSSL_cleanse(derived, sizeof derived);
 }
 
-ContentKey::~ContentKey() {
-  OPENSSL_cleanse(page_key_.data(), page_key_.size());
-  OPENSSL_cleanse(fingerprint_key_.data(), sizeof fingerprint_key_);
-}
+ContentKey::~ContentKey() { OPENSSL_cleanse(fingerprint_key_.data(), sizeof fingerprint_key_); }
 
 ContentHash ContentKey::Hash(const uint8_t* page) const {
   ContentHash hash{};
-  unsigned int size = 0;
-  HMAC(EVP_sha256(), page_key_.data(), static_cast<int>(page_key_.size()), page, kPageBytes,
-       hash.data(), &size);
+  size_t size = 0;
+  const Mac mac(EVP_MAC_CTX_dup(page_mac_.get()), EVP_MAC_CTX_free);
+  Require(mac && EVP_MAC_update(mac.get(), page, kPageBytes) == 1 &&
+          EVP_MAC_final(mac.get(), hash.data(), &size, hash.size()) == 1);
   return hash;
 }
 

@@ -1,9 +1,12 @@
 // The hash keys of the content cache, derived from a secret that one tenant's hosts share. Without
 // the secret, nobody can recognise a page by its hash or craft a page for a given hash.
 #pragma once
+#include <openssl/evp.h>
+
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 
 #include "codec/content.h"
 
@@ -28,7 +31,10 @@ class ContentKey {
   const std::array<uint8_t, kTenantBytes>& tenant() const { return tenant_; }
 
  private:
-  std::array<uint8_t, 32> page_key_;
+  using Mac = std::unique_ptr<EVP_MAC_CTX, decltype(&EVP_MAC_CTX_free)>;
+
+  // Already has the key. Copying it for a page takes far less time than setting one up.
+  Mac page_mac_{nullptr, EVP_MAC_CTX_free};
   std::array<uint64_t, 2> fingerprint_key_;
   std::array<uint8_t, kTenantBytes> tenant_;
 };

@@ -13,6 +13,11 @@ namespace dwcp {
 // and the cache implementation chooses the algorithm.
 using ContentHash = std::array<uint8_t, kKnownBytes>;
 
+struct PageWithCrc {
+  uint32_t page;
+  PageCrc crc;
+};
+
 // Looks up a page by its hash, at the receiver. Several I/O threads may call it at once, without
 // holding the engine's lock.
 class ContentSource {

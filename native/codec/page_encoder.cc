@@ -53,6 +53,7 @@ void PageEncoder::Add(uint64_t page, const void* bytes) {
     return;
   }
   const PageCrc crc = CopyPageWithCrc(payload_.get() + result_.raw_bytes, bytes);
+  if (context_.crcs != nullptr) context_.crcs->push_back({static_cast<uint32_t>(page), crc});
   if (AddFromHistory(page, crc) || AddKnown(page, crc)) return;
   Name(page, EntryKind::kWhole);
   result_.whole++;

@@ -5,6 +5,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <vector>
 
 #include "codec/chain.h"
 #include "codec/content.h"
@@ -20,8 +21,9 @@ struct EncodeContext {
   PageHistory* history = nullptr;
   ContentFilter* filter = nullptr;
   uint64_t seq = 0;
-  uint64_t acked_seq = 0;  // every chunk up to here was acknowledged
-  bool whole = false;      // the peer refused these pages, so send them in full
+  uint64_t acked_seq = 0;                    // every chunk up to here was acknowledged
+  bool whole = false;                        // the peer refused these pages, so send them in full
+  std::vector<PageWithCrc>* crcs = nullptr;  // gets every page that is not zero
 };
 
 struct EncodedPages {

@@ -11,8 +11,38 @@ constexpr uint64_t kQuietUs = 1000000;
 constexpr uint64_t kSummaryWaitUsMax = 10000000;
 constexpr size_t kOutgoingSummariesMax = 64;
 constexpr size_t kIncomingSummariesMax = 8;
+// Longer than the gaps between the migrations of a drain.
+constexpr uint64_t kArrivedVmsKeptUs = 300000000;
 
 }  // namespace
+
+bool ContentExchange::Read(const ContentHash& name, uint8_t* out) const {
+  if (arrived_vms_ != nullptr && arrived_vms_->Read(name, out)) return true;
+  return source_ != nullptr && source_->Read(name, out);
+}
+
+void ContentExchange::SharePages(uint64_t transfer_id, std::shared_ptr<const ContentKey> key) {
+  // With a new key the peer has forgotten its VMs.
+  if (arrived_pages_ == nullptr || arrived_pages_->key().tenant() != key->tenant())
+    arrived_pages_ = std::make_shared<ArrivedPages>(std::move(key));
+  arrived_pages_->AddVm(transfer_id);
+  idle_since_us_ = 0;
+}
+
+void ContentExchange::LendPages(uint64_t transfer_id, std::shared_ptr<const ContentKey> key,
+                                std::shared_ptr<Region> memory) {
+  if (arrived_vms_ == nullptr) arrived_vms_ = std::make_unique<ArrivedVms>(std::move(key));
+  arrived_vms_->Add(transfer_id, std::move(memory));
+  idle_since_us_ = 0;
+}
+
+void ContentExchange::Tick(uint64_t now_us, bool has_page_transfers) {
+  if (has_page_transfers) idle_since_us_ = 0;
+  if (idle_since_us_ == 0) idle_since_us_ = now_us;
+  if (now_us - idle_since_us_ < kArrivedVmsKeptUs) return;
+  arrived_pages_.reset();
+  arrived_vms_.reset();
+}
 
 void ContentExchange::ShareStorage(Storage storage) {
   const auto is_gone = [](const Storage& each) {

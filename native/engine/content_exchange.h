@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "cache/arrived_pages.h"
 #include "cache/content_store.h"
 #include "cache/peer_contents.h"
 #include "codec/storage.h"
@@ -28,7 +29,8 @@ class ContentExchange {
     filter_ = std::move(filter);
     source_ = std::move(source);
   }
-  ContentSource* source() const { return source_.get(); }
+  // Reads a referenced page from a VM that has arrived, or from the cache. As ContentSource::Read.
+  bool Read(const ContentHash& name, uint8_t* out) const;
   // The filter that tells which pages the peer already has, or null if that is unknown.
   const std::shared_ptr<ContentFilter>& filter() const { return filter_; }
 
@@ -42,6 +44,15 @@ class ContentExchange {
   void ShareStorage(Storage storage);
   StorageIndexes StorageIndexesOf(const TransferName& name) const;
   StorageReaders StorageReadersOf(const TransferName& name) const;
+
+  // At the sender: lets this transfer share pages with the others that use the same key.
+  void SharePages(uint64_t transfer_id, std::shared_ptr<const ContentKey> key);
+  const std::shared_ptr<ArrivedPages>& arrived_pages() const { return arrived_pages_; }
+  // At the receiver: lets later transfers copy this one's pages from `memory`.
+  void LendPages(uint64_t transfer_id, std::shared_ptr<const ContentKey> key,
+                 std::shared_ptr<Region> memory);
+  // Forgets the VMs that have arrived once the link has been idle for a while.
+  void Tick(uint64_t now_us, bool has_page_transfers);
 
   // Queues the list of this host's cached pages for the peer, so that the peer need not send those
   // pages in full in the transfer `name`.
@@ -79,6 +90,9 @@ class ContentExchange {
   std::shared_ptr<ContentStore> store_;
   std::shared_ptr<ContentSource> source_;  // where received references are looked up
   std::shared_ptr<ContentFilter> filter_;
+  std::shared_ptr<ArrivedPages> arrived_pages_;
+  std::unique_ptr<ArrivedVms> arrived_vms_;
+  uint64_t idle_since_us_ = 0;   // 0 while the link is in use
   std::deque<Storage> storage_;  // newest first
   std::deque<OutgoingSummary> outgoing_summaries_;
   std::shared_ptr<const ContentSummary> last_sent_summary_;  // keeps NextPiece's last result alive

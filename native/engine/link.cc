@@ -269,6 +269,7 @@ void Link::MeasureWire(uint64_t now_us) {
 }
 
 void Link::Tick(uint64_t now_us) {
+  content_.Tick(now_us, HasPageTransfers());
   for (auto& receiver : receivers_) {
     if (!receiver) continue;
     receiver->Tick(now_us);
@@ -406,6 +407,13 @@ Receiver* Link::FindReceiver(uint64_t transfer_id, uint32_t epoch) {
 bool Link::HasReceivers() const {
   return std::any_of(receivers_.begin(), receivers_.end(),
                      [](const auto& slot) { return slot != nullptr; });
+}
+
+bool Link::HasPageTransfers() const {
+  const auto sends = [](const auto& sender) { return sender->sends_pages(); };
+  const auto takes = [](const auto& slot) { return slot != nullptr && slot->takes_pages(); };
+  return std::any_of(senders_.begin(), senders_.end(), sends) ||
+         std::any_of(receivers_.begin(), receivers_.end(), takes);
 }
 
 void Link::Fail(const std::string& code, const std::string& message) {

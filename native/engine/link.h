@@ -92,7 +92,6 @@ class Link {
   // The content cache state, for both sending and receiving.
   ContentExchange& content() { return content_; }
   const std::shared_ptr<ContentFilter>& filter() const { return content_.filter(); }
-  ContentSource* source() const { return content_.source(); }
   // Sets the keys for streams attached from now on. Null means unencrypted frames with a CRC.
   // Closes all existing streams; their unacknowledged chunks are re-encrypted when they are resent.
   // Returns false if this would turn encryption on or off while transfers are open. The caller must
@@ -236,6 +235,7 @@ class Link {
   // Whether some transfer is restricted to the oldest stream (Sender::UseOneStream).
   bool HasSingleStreamSender() const;
   bool HasReceivers() const;
+  bool HasPageTransfers() const;
   bool throttled_ = false;
   uint64_t generation_ = 0;
   size_t turn_ = 0;

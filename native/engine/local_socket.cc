@@ -28,12 +28,12 @@ int CloseWithErrno(int fd) {
 
 }  // namespace
 
-int ListenLocal(const std::string& path) {
+int ListenLocal(const std::string& path, int backlog) {
   sockaddr_un address;
   const int fd = Open(path, &address);
   if (fd < 0) return fd;
   if (bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address) < 0 ||
-      chmod(path.c_str(), 0600) < 0 || listen(fd, 1) < 0) {
+      chmod(path.c_str(), 0600) < 0 || listen(fd, backlog) < 0) {
     return CloseWithErrno(fd);
   }
   return fd;

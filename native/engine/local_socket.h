@@ -4,7 +4,7 @@
 
 namespace dwcp {
 
-int ListenLocal(const std::string& path);
+int ListenLocal(const std::string& path, int backlog = 1);
 int ConnectLocal(const std::string& path);
 
 }  // namespace dwcp

@@ -15,7 +15,7 @@ namespace dwcp::qemu {
 // Writes a migration stream with one RAM block.
 struct StreamBuilder {
   ByteOutput out;
-  explicit StreamBuilder(uint64_t pages) {
+  explicit StreamBuilder(uint64_t pages, bool has_flush = false) {
     out.Be32(kFileMagic);
     out.Be32(kFileVersion);
     BeginSection(kTypeSectionStart);
@@ -25,6 +25,7 @@ struct StreamBuilder {
     out.Be64(pages * kPageBytes | kFlagRamSize);
     out.Str8("pc.ram");
     out.Be64(pages * kPageBytes);
+    if (has_flush) out.Be64(kFlagMultifdFlush);
     EndSection();
   }
   void BeginSection(uint8_t type) {

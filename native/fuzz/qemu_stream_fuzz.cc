@@ -4,6 +4,8 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "fuzz/fake_qemu.h"
+#include "qemu/multifd/merger.h"
 #include "qemu/multifd_parser.h"
 #include "qemu/pages/stream_tap.h"
 #include "qemu/stream_parser.h"
@@ -69,6 +71,58 @@ void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes,
   }
 }
 
+// Offers a packet's pieces to a merger, with zeros for their payload.
+class PacketSink final : public dwcp::qemu::TokenSink {
+ public:
+  explicit PacketSink(dwcp::qemu::MultifdMerger* merger) : merger_(merger) {}
+  void OnToken(const dwcp::qemu::Token& token) override {
+    if (token.kind != dwcp::qemu::TokenKind::kMultifdPacket) return;
+    auto plan = dwcp::qemu::PlanPacket(
+        token, [] { return dwcp::PageQueue::Buffer(new uint8_t[dwcp::PageQueue::kBufferBytes]); });
+    if (!plan) return;
+    size_t planned_bytes = 0;
+    for (const iovec& part : plan->payload) {
+      std::memset(part.iov_base, 0, part.iov_len);
+      planned_bytes += part.iov_len;
+    }
+    Require(planned_bytes == token.payload_bytes);
+    for (dwcp::qemu::Piece& piece : plan->pieces) {
+      merger_->Offer(0, std::move(piece));
+      while (merger_->CanStep()) merger_->Step();
+    }
+  }
+  void OnBytes(const uint8_t*, size_t) override {}
+
+ private:
+  dwcp::qemu::MultifdMerger* merger_;
+};
+
+struct MergedStream {
+  // As the relay does, it waits for the channel's syncs at the end of the RAM.
+  void FeedMain(const uint8_t* data, size_t bytes, size_t piece_bytes) {
+    for (size_t at = 0; at < bytes; at += piece_bytes) {
+      parser.Feed(data + at, std::min(piece_bytes, bytes - at));
+      merger.OnFed();
+      while (merger.awaits_last_pieces()) {
+        merger.Offer(0, {});
+        merger.Step();
+      }
+    }
+  }
+
+  Checker checker;
+  dwcp::qemu::MultifdMerger merger{1, &parser, &checker};
+  dwcp::qemu::StreamParser parser{&merger};
+};
+
+void MergeChannel(const uint8_t* data, size_t bytes) {
+  const dwcp::qemu::StreamBuilder main(4096, /*has_flush=*/true);
+  MergedStream merged;
+  merged.FeedMain(main.out.bytes.data(), main.out.bytes.size(), 4096);
+  PacketSink sink(&merged.merger);
+  dwcp::qemu::MultifdParser(&sink).Feed(data, bytes);
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
@@ -77,8 +131,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   const bool multifd = (data[0] & 0x80) != 0;
   if (multifd) {
     RoundTrip<dwcp::qemu::MultifdParser>(data + 1, bytes - 1, piece_bytes);
+    MergeChannel(data + 1, bytes - 1);
   } else {
     RoundTrip<dwcp::qemu::StreamParser>(data + 1, bytes - 1, piece_bytes);
+    MergedStream().FeedMain(data + 1, bytes - 1, piece_bytes);
     Tap(data + 1, bytes - 1, piece_bytes, {});
     Tap(data + 1, bytes - 1, piece_bytes, {"absent", "pc.ram", "pc.ram"});
   }

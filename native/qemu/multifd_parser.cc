@@ -7,13 +7,9 @@ namespace {
 
 constexpr size_t kUuidBytes = 16;
 constexpr size_t kHelloUnusedBytes = 39;
-constexpr size_t kPacketUnusedBytes = 28;
-constexpr size_t kBlockNameBytes = 256;
-constexpr uint32_t kPagesMax = 128;
-constexpr uint32_t kFlagSync = 0x01;
 // The compression method bits, as of QEMU 10. QEMU 7.2 uses only the lowest two.
 constexpr uint32_t kFlagsMethod = 0x3e;
-constexpr uint64_t kPayloadBytesMax = 2 * uint64_t{kPagesMax} * kTargetPageBytes;
+constexpr uint64_t kPayloadBytesMax = 2 * uint64_t{kMultifdPagesMax} * kTargetPageBytes;
 constexpr uint64_t kStateBytesMax = uint64_t{64} << 20;
 
 }  // namespace
@@ -44,7 +40,7 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
     return BecomeOpaque("a multifd packet has the wrong magic number or version");
   }
   if (flags == kMultifdDeviceState) return ReadState(flags, &in);
-  if ((flags & ~(kFlagSync | kFlagsMethod)) != 0)
+  if ((flags & ~(kMultifdSync | kFlagsMethod)) != 0)
     return BecomeOpaque("a multifd packet has unknown flags");
   Token token;
   token.kind = TokenKind::kMultifdPacket;
@@ -56,11 +52,11 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
   token.zero_pages = in.Be32();
   if (!in.complete()) return 0;
   const uint64_t pages = uint64_t{token.normal_pages} + token.zero_pages;
-  if (token.pages_allocated > kPagesMax || pages > token.pages_allocated) {
+  if (token.pages_allocated > kMultifdPagesMax || pages > token.pages_allocated) {
     return BecomeOpaque("a multifd packet has an invalid page count");
   }
   // The offset array has a fixed size, even in a sync packet that carries no pages.
-  token.text = in.Text(kPacketUnusedBytes + kBlockNameBytes + kPagesMax * 8);
+  token.text = in.Text(kMultifdUnusedBytes + kMultifdBlockNameBytes + kMultifdPagesMax * 8);
   if (!in.complete()) return 0;
   if (token.normal_pages > 0) {
     const bool compressed = (flags & kFlagsMethod) != 0;
@@ -76,7 +72,7 @@ size_t MultifdParser::ReadState(uint32_t flags, FieldReader* in) {
   Token token;
   token.kind = TokenKind::kMultifdState;
   token.flags = flags;
-  token.text = in->Text(kBlockNameBytes);
+  token.text = in->Text(kMultifdBlockNameBytes);
   token.instance = in->Be32();
   token.next_bytes = in->Be32();
   if (!in->complete()) return 0;

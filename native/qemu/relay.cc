@@ -86,10 +86,10 @@ std::vector<RelayEvent> Relay::TakeEvents() {
   return taken;
 }
 
-int Relay::AcceptOnce(int* listen_fd, const std::string& path, int* error) {
+int Relay::AcceptOnce(int* listen_fd, const std::string& path, int* error, bool is_last) {
   const int fd = accept4(*listen_fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
   const bool again = fd < 0 && (errno == EAGAIN || errno == EINTR || errno == ECONNABORTED);
-  if (again) return -1;
+  if (again || (fd >= 0 && !is_last)) return fd;
   if (fd < 0) *error = errno;
   close(*listen_fd);
   unlink(path.c_str());

@@ -73,9 +73,10 @@ class Relay {
   virtual void Turn(const std::vector<pollfd>& ready) = 0;
   // The poll timeout in milliseconds, or -1 for none.
   virtual int WaitMs() const { return -1; }
-  // Accepts one connection and closes the listener. Returns -1 if none is waiting. A permanent
-  // failure sets `error` and closes the listener too, which would otherwise stay readable for ever.
-  static int AcceptOnce(int* listen_fd, const std::string& path, int* error);
+  // Accepts one connection, and closes the listener if that `is_last`. Returns -1 if none is
+  // waiting. A permanent failure sets `error` and closes the listener too, which would otherwise
+  // stay readable for ever.
+  static int AcceptOnce(int* listen_fd, const std::string& path, int* error, bool is_last = true);
   static short EventsOf(const std::vector<pollfd>& ready, int fd);
 
  private:

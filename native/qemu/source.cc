@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <system_error>
+#include <utility>
 
 #include "engine/local_socket.h"
 #include "memory/region.h"
@@ -14,23 +15,13 @@
 namespace dwcp::qemu {
 namespace {
 
-// The search for the end of the device state gives up beyond this size.
-constexpr size_t kDevicesBytesMax = 16 << 20;
+// The relay's other sockets get their turn after this many pieces.
+constexpr int kPiecesPerTurnMax = 16;
 
-// Whether the device state is complete. For every machine type since 2.3, QEMU ends its stream with
-// an EOF marker and a length-prefixed JSON description of the devices.
-bool IsWhole(const std::vector<uint8_t>& devices) {
-  constexpr size_t kHeadBytes = 6;
-  if (devices.size() <= kHeadBytes || devices.back() != '}') return false;
-  for (size_t at = devices.size() - kHeadBytes - 1; at > 0; at--) {
-    const uint8_t* mark = devices.data() + at - 1;
-    if (mark[0] != kTypeEndOfStream || mark[1] != kTypeDescription || mark[kHeadBytes] != '{') {
-      continue;
-    }
-    FieldReader in(mark + 2, 4);
-    if (in.Be32() == devices.size() - (at - 1) - kHeadBytes) return true;
-  }
-  return false;
+pid_t PeerPid(int socket) {
+  ucred peer{};
+  socklen_t bytes = sizeof peer;
+  return getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &bytes) == 0 ? peer.pid : -1;
 }
 
 [[noreturn]] void Refuse(int error, const std::string& path) {
@@ -40,12 +31,16 @@ bool IsWhole(const std::vector<uint8_t>& devices) {
 }  // namespace
 
 Source::Source(Notify notify, std::string listen_path, const std::string& control_path,
-               std::optional<BlockChoice> choice, RescannedBlocks rescanned)
+               std::optional<BlockChoice> choice, RescannedBlocks rescanned, MultifdOptions multifd)
     : Relay(std::move(notify)),
       listen_path_(std::move(listen_path)),
       choice_(choice.value_or(BlockChoice{})),
+      connecting_pid_(multifd.pid),
       rescan_(std::move(rescanned), &parser_, this),
-      parser_(&rescan_),
+      channels_(multifd.channel_count == 0
+                    ? nullptr
+                    : std::make_unique<MultifdChannels>(multifd.channel_count, &parser_, &rescan_)),
+      parser_(channels_ ? static_cast<TokenSink*>(&channels_->merger()) : &rescan_),
       buffer_(new uint8_t[PageQueue::kBufferBytes]) {
   if (!choice) {
     mode_ = Mode::kPassThrough;
@@ -54,7 +49,7 @@ Source::Source(Notify notify, std::string listen_path, const std::string& contro
   const int control_fd = ConnectLocal(control_path);
   if (control_fd < 0) Refuse(control_fd, control_path);
   control_.Adopt(control_fd);
-  listen_fd_ = ListenLocal(listen_path_);
+  listen_fd_ = ListenLocal(listen_path_, 1 + static_cast<int>(multifd.channel_count));
   if (listen_fd_ < 0) Refuse(listen_fd_, listen_path_);
   Start();
 }
@@ -112,10 +107,10 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
     qemu_.Close();
     Fail("the control stream broke");
   }
-  if (rescan_.is_running() && MayRead()) Wake();
+  if (MayRead() && (rescan_.is_running() || (channels_ && channels_->Collect()))) Wake();
   if (listen_fd_ >= 0) wanted->push_back({listen_fd_, POLLIN, 0});
   if (qemu_.open()) {
-    short events = MayRead() && !lets_qemu_write_ ? POLLIN : 0;
+    short events = MayRead() && !lets_qemu_write_ && !awaits_channels() ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0) events |= POLLOUT;
     // Skip the socket if no event is wanted: poll always reports a hang-up, so the thread would
     // spin.
@@ -152,14 +147,27 @@ void Source::Turn(const std::vector<pollfd>& ready) {
   }
   if (!MayRead()) return;
   if (rescan_.is_running()) return ContinueRescan();
-  if (EventsOf(ready, qemu_.fd()) != 0) ReadQemu();
+  if (EventsOf(ready, qemu_.fd()) != 0 && !awaits_channels()) ReadQemu();
+  if (channels_) ReadChannels();
 }
 
+// The main stream connects first.
 void Source::Accept() {
+  const size_t missing = (has_connected_ ? 0 : 1) + (channels_ ? channels_->missing_count() : 0);
   int error = 0;
-  const int fd = AcceptOnce(&listen_fd_, listen_path_, &error);
-  if (fd >= 0) qemu_.Adopt(fd);
+  const int fd = AcceptOnce(&listen_fd_, listen_path_, &error, /*is_last=*/missing == 1);
   if (error != 0) Fail("QEMU's connection could not be accepted");
+  if (fd < 0) return;
+  if (channels_ && PeerPid(fd) != connecting_pid_) {
+    close(fd);
+    return Fail("another process than QEMU has connected to its socket");
+  }
+  if (!std::exchange(has_connected_, true)) return qemu_.Adopt(fd);
+  try {
+    channels_->Add(fd, [this] { Wake(); });
+  } catch (const std::system_error&) {
+    Fail("the agent cannot start a thread for a multifd channel");
+  }
 }
 
 void Source::ReadQemu() {
@@ -177,23 +185,35 @@ void Source::ReadQemu() {
     if (mode_ == Mode::kUndecided)
       PassThrough("QEMU's migration stream ended before its first page");
   }
-  SendParsed();
+  if (channels_) channels_->merger().OnFed();
+  if (awaits_channels()) reads_to_end_ = true;
+  SendParsed(&buffer_);
+}
+
+void Source::ReadChannels() {
+  for (int left = kPiecesPerTurnMax; left > 0 && MayRead() && channels_->Collect(); left--) {
+    MultifdMerger::Passed passed = channels_->merger().Step();
+    SendParsed(&passed.buffer);
+    channels_->Reuse(std::move(passed));
+  }
+  if (const std::optional<std::string> why = channels_->failure()) Fail(*why);
 }
 
 void Source::ContinueRescan() {
   try {
     rescan_.Step(buffer_.get(), PageQueue::kBufferBytes);
-    SendParsed();
+    SendParsed(&buffer_);
   } catch (const std::system_error& error) {
     mode_ = Mode::kFailed;
     Emit("rescanFailed", std::string("the paused VM's RAM is unreadable: ") + error.what());
   }
 }
 
-void Source::SendParsed() {
+// The pages that were read lie in `buffer`.
+void Source::SendParsed(PageQueue::Buffer* buffer) {
   if (queue_ != nullptr) {
     LeaveOutHotPages();
-    queue_->Push(read_pages_, &buffer_);
+    queue_->Push(read_pages_, buffer);
   }
   read_pages_.clear();
   if (mode_ == Mode::kPages) FrameWritten();
@@ -232,19 +252,9 @@ void Source::EndRam() {
 }
 
 void Source::SendUnframed() {
-  if (mode_ == Mode::kDevices) SeekEnd();
+  if (mode_ == Mode::kDevices && device_state_end_.IsCompletedBy(writer_.bytes())) Emit("written");
   control_.Write(writer_.bytes().data(), writer_.bytes().size());
   writer_.bytes().clear();
-}
-
-// Looks for the end of the device state in the bytes about to be sent.
-void Source::SeekEnd() {
-  if (!seeks_end_) return;
-  devices_.insert(devices_.end(), writer_.bytes().begin(), writer_.bytes().end());
-  const bool is_whole = IsWhole(devices_);
-  if (is_whole) Emit("written");
-  seeks_end_ = !is_whole && devices_.size() < kDevicesBytesMax;
-  if (!seeks_end_) devices_ = {};
 }
 
 void Source::Frame(uint8_t type, const uint8_t* body, size_t count) {
@@ -311,6 +321,7 @@ void Source::Decide() {
 }
 
 void Source::PassThrough(const std::string& why) {
+  if (channels_) return Fail(why);
   mode_ = Mode::kPassThrough;
   Emit("passThrough", why);
 }
@@ -339,6 +350,7 @@ void Source::RamToken(const Token& token) {
       return PageToken(token);
     case TokenKind::kSectionEnd:
       reads_to_end_ = true;  // QEMU writes this section only for a paused VM
+      is_last_section_ = true;
       [[fallthrough]];
     case TokenKind::kCommand:
     case TokenKind::kSideSection:
@@ -348,7 +360,7 @@ void Source::RamToken(const Token& token) {
     case TokenKind::kFooter:
       if (!unwritten_section_) writer_.OnToken(token);
       unwritten_section_.reset();
-      if (!parser_.ram_ended()) return;
+      if (!is_last_section_) return;
       FrameWritten();
       mode_ = Mode::kAwaitsChunks;
       return;

@@ -1,7 +1,8 @@
 // The source's relay. QEMU writes its migration stream to this relay's socket. The pages of large
 // RAM blocks go into a PageQueue, numbered through those blocks. All other bytes go, in order, into
 // the control stream. If the stream cannot be parsed up to its first page, it is passed through.
-// Either way, a RamRescan adds the writes that QEMU missed.
+// Either way, a RamRescan adds the writes that QEMU missed. QEMU may also send its pages on multifd
+// channels, which are merged into the stream first. Such a stream cannot be passed through.
 //
 // After a long pass over the RAM, the relay drains: it reads no more until the queue is
 // acknowledged. That blocks QEMU's migration, but not its guest.
@@ -10,6 +11,8 @@
 #include <optional>
 
 #include "memory/page_queue.h"
+#include "qemu/device_state_end.h"
+#include "qemu/multifd/channels.h"
 #include "qemu/pages/deferred_pages.h"
 #include "qemu/pages/ram_rescan.h"
 #include "qemu/pass_tracker.h"
@@ -26,16 +29,24 @@ struct BlockChoice {
   std::vector<std::string> first;  // these too, and their pages are numbered first
 };
 
+struct MultifdOptions {
+  size_t channel_count = 0;
+  pid_t pid = 0;  // QEMU's. It connects by itself then, so the socket is open to its user.
+};
+
 class Source final : public Relay, private TokenSink {
  public:
   // Listens at `listen_path` for QEMU's migration stream, and writes the control stream to the
   // socket at `control_path`. Without a `choice`, it takes no pages out. Throws std::system_error.
   Source(Notify notify, std::string listen_path, const std::string& control_path,
-         std::optional<BlockChoice> choice, RescannedBlocks rescanned = {});
+         std::optional<BlockChoice> choice, RescannedBlocks rescanned = {},
+         MultifdOptions multifd = {});
   ~Source() override;
 
   // Null before the event "pages".
   std::shared_ptr<PageQueue> pages();
+  // What QEMU has written to its multifd channels, and is not in `pages` yet.
+  uint64_t channel_bytes() { return channels_ ? channels_->waiting_bytes() : 0; }
   // Reads no more until every page is acknowledged, and then emits "drained".
   void Drain();
   // From now on no drain stops the reading, because that would add to the downtime.
@@ -60,19 +71,21 @@ class Source final : public Relay, private TokenSink {
   void FrameWritten();
   void Accept();
   void ReadQemu();
+  void ReadChannels();
   void ContinueRescan();
-  void SendParsed();
+  void SendParsed(PageQueue::Buffer* buffer);
   void LeaveOutHotPages();
   void SendDeferredPages();
   void EndRam();
   void SendUnframed();
-  void SeekEnd();
   bool is_draining() const { return is_drain_requested_ || passes_.needs_drain(); }
   bool MayRead();
+  bool awaits_channels() const { return channels_ && channels_->merger().awaits_last_pieces(); }
   void Fail(const std::string& message);
 
   const std::string listen_path_;
   const BlockChoice choice_;
+  const pid_t connecting_pid_;
   int listen_fd_ = -1;
   Peer qemu_;
   Peer control_;
@@ -84,17 +97,19 @@ class Source final : public Relay, private TokenSink {
 
   // State that only the relay thread touches.
   RamRescan rescan_;
+  const std::unique_ptr<MultifdChannels> channels_;  // null for a single stream
   StreamParser parser_;
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
+  bool has_connected_ = false;
   bool qemu_ended_ = false;
+  bool is_last_section_ = false;
   PassTracker passes_;
   std::optional<DeferredPages> deferred_;
   SendBuffer send_buffer_;
   // Skips QEMU's socket for one wait, so that the next read gets a full buffer of pages.
   bool lets_qemu_write_ = false;
-  bool seeks_end_ = true;
-  std::vector<uint8_t> devices_;  // the bytes after RAM, kept while SeekEnd is searching
+  DeviceStateEnd device_state_end_;
   // Each block's first page in the queue. Empty for a block that stays in the control stream.
   std::vector<std::optional<uint32_t>> first_pages_;
   // The start of a section that has no record for the control stream yet, and may never get one.

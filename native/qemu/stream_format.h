@@ -1,5 +1,6 @@
 // Constants of QEMU's migration stream format.
 #pragma once
+#include <cstddef>
 #include <cstdint>
 
 namespace dwcp::qemu {
@@ -36,6 +37,14 @@ constexpr uint32_t kFlagMultifdFlush = 0x200;
 
 constexpr uint32_t kMultifdMagic = 0x11223344;
 constexpr uint32_t kMultifdVersion = 1;
+constexpr uint32_t kMultifdSync = 0x01;
 constexpr uint32_t kMultifdDeviceState = 0x40;
+constexpr size_t kMultifdHelloBytes = 64;
+// A packet's header has 36 bytes of fields, unused bytes, a block's name, and the pages' offsets.
+constexpr size_t kMultifdUnusedBytes = 28;
+constexpr size_t kMultifdBlockNameBytes = 256;
+constexpr uint32_t kMultifdPagesMax = 128;
+constexpr size_t kMultifdPacketBytes =
+    36 + kMultifdUnusedBytes + kMultifdBlockNameBytes + kMultifdPagesMax * sizeof(uint64_t);
 
 }  // namespace dwcp::qemu

@@ -31,6 +31,7 @@ class StreamParser final : public TokenReader {
   const std::vector<RamBlock>& blocks() const { return blocks_; }
   uint32_t ram_section() const { return ram_section_; }
   bool has_virtio_mem() const { return has_virtio_mem_; }
+  bool is_between_sections() const { return state_ == State::kSection && !is_in_payload(); }
   // Whether the final RAM section and its footer have been read.
   bool ram_ended() const { return ram_ended_; }
 

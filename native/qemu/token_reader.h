@@ -28,6 +28,7 @@ class TokenReader {
   virtual size_t Read(const uint8_t* bytes, size_t count) = 0;
   size_t Emit(Token& token, size_t token_bytes);
   size_t BecomeOpaque(const char* why);
+  bool is_in_payload() const { return payload_left_ > 0; }
 
  private:
   TokenSink* sink_;

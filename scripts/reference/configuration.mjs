@@ -112,6 +112,8 @@ const SECTIONS = {
       "KVM VMs use the direct path (shared RAM). With `false` they use QEMU's migration stream, and are started with private memory.",
     'migrations.diskReferences':
       "On a slow link, the destination may [read memory pages from the VM's disks](../how-to/disks.md#memory-that-is-also-on-a-disk). `false` on either host turns that off.",
+    'migrations.sharePages':
+      'VMs that migrate to one host in a row [send their equal pages only once](../how-to/maintenance.md#vms-share-their-pages). `false` on either host turns that off.',
     'migrations.maxCpuPercent': 'CPU limit for sending; 100 is one core.',
     cache:
       'Keeps pages on disk so that they are not sent here again: `{ dir, maxBytes, secretFile }`. The pages are VM memory, **unencrypted**. Use one secret on all hosts of a tenant: `openssl rand -hex 32`, mode 600.',

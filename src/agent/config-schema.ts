@@ -188,6 +188,7 @@ export const agentConfigSchema = z.strictObject({
       allowPostcopy: NODE_OPTIONS.allowPostcopy.exactOptional(),
       directUnderKvm: flag.default(DEFAULT_DIRECT_UNDER_KVM),
       diskReferences: flag.default(true),
+      sharePages: flag.default(true),
       maxCpuPercent: NODE_OPTIONS.maxCpuPercent.default(0),
       maxBandwidth: NODE_OPTIONS.migrationBandwidth.exactOptional(),
       network: NODE_OPTIONS.migrationNetwork.exactOptional(),

@@ -42,6 +42,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     allowPostcopy: config.migrations.allowPostcopy,
     directUnderKvm: config.migrations.directUnderKvm,
     diskReferences: config.migrations.diskReferences,
+    sharePages: config.migrations.sharePages,
     maxCpuPercent: config.migrations.maxCpuPercent,
     migrationBandwidth: config.migrations.maxBandwidth,
     migrationNetwork: config.migrations.network,

@@ -166,6 +166,11 @@ export interface StartNodeOptions {
    * VM's disks, when that is faster than sending them; default true.
    */
   readonly diskReferences?: boolean;
+  /**
+   * Whether VMs that migrate between this host and another, within minutes of each other, send their
+   * equal pages only once; default true. A migration's duration can then show that two VMs have equal pages.
+   */
+  readonly sharePages?: boolean;
   /** The QEMU binary for incoming VMs; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
   /** The libvirtd whose domains this host manages; default: the one at libvirt's usual socket. */

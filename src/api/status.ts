@@ -114,6 +114,8 @@ export interface MigrationReceipt extends PageClasses {
   readonly indexedBytes: number;
   /** The memory that the destination read from shared or copied disks instead of receiving it. */
   readonly referencedBytes: number;
+  /** The memory that the destination copied from VMs that had arrived before, instead of receiving it. */
+  readonly sharedBytes: number;
   /**
    * The transport that carried memory at the end; null if no data connection was open.
    * `transportFallback` says why RDMA was not used although it was requested.

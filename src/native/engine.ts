@@ -91,6 +91,9 @@ export interface NativeEngine {
   shareContent(link: number, cache: NativeContentCache): void;
   shareDisk(link: number, transferId: number, epoch: number, contents: object): void;
   shareStorage(link: number, transferId: number, epoch: number, disks: object): void;
+  /** See `PageSharing`. */
+  sharePages(link: number, transferId: number, key: Uint8Array): void;
+  lendPages(link: number, transferId: number, key: Uint8Array, memory: Region): void;
   /**
    * Applies the settings to all of the link's sockets. Returns null, or the errno name from the
    * first socket that rejected a setting.
@@ -124,6 +127,7 @@ export interface NativeEngine {
     isZeroCopy: boolean,
     digestKey: Uint8Array | null,
     isEmpty: boolean,
+    numaNodes: readonly number[],
   ): HandleOrErrno;
   /**
    * Ends the peer's RDMA access to the transfer's memory. Returns false if a device refused to

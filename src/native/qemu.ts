@@ -2,7 +2,7 @@
  * Native parsing of QEMU's migration stream. JavaScript sees page numbers, but never page contents.
  */
 
-import type { DigestKey } from '../ports/memory.ts';
+import type { AddressRange, DigestKey } from '../ports/memory.ts';
 import type { RamRescan } from '../ports/vmm/ram.ts';
 import { callNative, untypedAddon } from './addon.ts';
 import type { DigestTableHandle, ReadBackArguments } from './digests.ts';
@@ -16,6 +16,7 @@ export interface QemuAddon {
     nonPageStreamPath: string,
     splitBlocks: SplitBlocks | null,
     rescan: RamRescan | undefined,
+    multifd: MultifdOptions | undefined,
   ) => NativeQemuSource;
   readonly DeviceGate: new (
     onEvents: (events: readonly DeviceGateEvent[]) => void,
@@ -32,7 +33,7 @@ export interface QemuAddon {
     digestKey: Uint8Array | null,
     memoryBlocks: readonly string[],
   ) => NativeQemuFeeder;
-  openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion;
+  openProcessRam(pid: number, ranges: readonly AddressRange[]): NativeRegion;
 }
 
 const addon = untypedAddon as QemuAddon;
@@ -61,8 +62,8 @@ export function roundTripQemuStream(
 }
 
 /** Part of another process's memory, as a region that native code can read. */
-export function openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion {
-  return callNative(() => addon.openProcessRam(pid, address, sizeBytes));
+export function openProcessRam(pid: number, ranges: readonly AddressRange[]): NativeRegion {
+  return callNative(() => addon.openProcessRam(pid, ranges));
 }
 
 export interface QemuSourceEvent {
@@ -85,6 +86,8 @@ export interface NativeQemuSource {
    * event `pages`.
    */
   pages(): NativeRegion | null;
+  /** What QEMU has written to its multifd channels, and is not in that region yet. */
+  channelBytes(): number;
   /** Stops reading until the destination has every page that was read, and then emits `drained`. */
   drain(): void;
   /** From now on, neither `drain` nor the end of a pass over the RAM stops the reading. */
@@ -102,6 +105,14 @@ export interface QemuSourceOptions {
   /** Null leaves all pages in the stream. */
   readonly splitBlocks: SplitBlocks | null;
   readonly rescan: RamRescan | undefined;
+  /** Needs `splitBlocks`. A stream that cannot be parsed then fails, instead of passing through. */
+  readonly multifd?: MultifdOptions | undefined;
+}
+
+interface MultifdOptions {
+  readonly channelCount: number;
+  /** QEMU's process. No other may connect. */
+  readonly pid: number;
 }
 
 /** The RAM blocks whose pages are taken out of the stream. */
@@ -113,12 +124,13 @@ interface SplitBlocks {
 }
 
 export function openQemuSource(
-  { listenPath, nonPageStreamPath, splitBlocks, rescan }: QemuSourceOptions,
+  { listenPath, nonPageStreamPath, splitBlocks, rescan, multifd }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
   return callNative(
-    () => new addon.QemuSource(onEvents, listenPath, nonPageStreamPath, splitBlocks, rescan),
+    () =>
+      new addon.QemuSource(onEvents, listenPath, nonPageStreamPath, splitBlocks, rescan, multifd),
   );
 }
 
@@ -138,7 +150,7 @@ export interface QemuTargetEvent {
 
 export interface NativeQemuFeeder {
   /** The RAM blocks whose pages come separately, as one region. Null before the event `pages`. */
-  ram(): { readonly region: NativeRegion; readonly blockBytes: readonly number[] } | null;
+  ram(): { readonly region: NativeRegion; readonly ranges: readonly AddressRange[] } | null;
   /** See `removeIntactPages` of digests.ts. Valid after the event `pages`. */
   removeIntactPages(...args: ReadBackArguments): void;
   /** The sequence number of the last chunk of pages. Valid after the event `ramEnded`. */

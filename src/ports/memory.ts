@@ -127,3 +127,14 @@ export type DigestTable = (firstPage: number, pageCount: number) => Digests;
 /** The sizes of the keyed page hash by which two hosts find equal pages, and of its key. */
 export const PAGE_HASH_BYTES = 16;
 export const PAGE_HASH_KEY_BYTES = 16;
+
+/** Memory of another process. Its pages are numbered through all ranges, in order. */
+export interface ProcessMemory {
+  readonly pid: number;
+  readonly ranges: readonly AddressRange[];
+}
+
+export interface AddressRange {
+  readonly address: bigint;
+  readonly sizeBytes: number;
+}

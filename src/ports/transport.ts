@@ -12,6 +12,7 @@ import type { ContentCacheCounters } from './content-cache.ts';
 import type { Region } from './memory.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
+import type { PageSharing } from './transport/page-sharing.ts';
 import type { PipeListener, PipeOptions, PipeReader, PipeWriter } from './transport/pipes.ts';
 import type { SharedStorage } from './transport/storage.ts';
 import type {
@@ -31,6 +32,7 @@ import type {
 } from './transport/transfers.ts';
 
 export type * from './transport/control.ts';
+export type * from './transport/page-sharing.ts';
 export type * from './transport/pipes.ts';
 export type * from './transport/storage.ts';
 export type * from './transport/transfers.ts';
@@ -198,6 +200,8 @@ export interface BulkLink {
   shareDisk?(transfer: TransferIdentity, contents: object): void;
   /** Absent if unsupported, or turned off on this host. */
   readonly storage?: SharedStorage;
+  /** Absent if unsupported, or turned off on this host. */
+  readonly pageSharing?: PageSharing;
   /**
    * Installs the keys of a new session and closes the old session's streams. Their chunks are
    * re-encrypted for the streams attached later. Returns false for a switch between encrypted and

@@ -22,6 +22,7 @@ import { formatAddress } from '../util/input/address.ts';
 import { lastResolvedAddressOf } from './host-names.ts';
 import { engineEventError } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
+import { createNativePageSharing } from './native-page-sharing.ts';
 import { createNativeSharedStorage } from './native-storage.ts';
 import { listenHint } from './socket-errors.ts';
 
@@ -44,6 +45,8 @@ export interface NativeBulkOptions {
   readonly contentCache?: NativeContentCache | null;
   /** Whether links have `storage`; default true. */
   readonly diskReferences?: boolean | undefined;
+  /** Whether links have `pageSharing`; default true. */
+  readonly sharePages?: boolean | undefined;
 }
 
 export function createNativeBulkTransport(options: NativeBulkOptions = {}): BulkTransport {
@@ -64,6 +67,7 @@ class NativeBulkTransport implements BulkTransport {
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();
   readonly #cache: NativeContentCache | null;
   readonly #canUseDiskReferences: boolean;
+  readonly #canSharePages: boolean;
   #onStream: Listener<BulkStream> = () => {};
   #onRefused: Listener<RefusedConnections> = () => {};
   #isClosed = false;
@@ -72,6 +76,7 @@ class NativeBulkTransport implements BulkTransport {
     this.#threads = threads;
     this.#cache = options.contentCache ?? null;
     this.#canUseDiskReferences = options.diskReferences ?? true;
+    this.#canSharePages = options.sharePages ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
       for (const event of events) this.#dispatchSafely(event);
     };
@@ -138,6 +143,7 @@ class NativeBulkTransport implements BulkTransport {
       this.#threads,
     );
     if (this.#canUseDiskReferences) link.storage = createNativeSharedStorage(this.#engine, id);
+    if (this.#canSharePages) link.pageSharing = createNativePageSharing(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);
     return link;
   }

@@ -34,6 +34,7 @@ import type {
   PageSendCounters,
   PageSender,
   PageSendOptions,
+  PageSharing,
   PipeListener,
   PipeOptions,
   PipeReader,
@@ -83,6 +84,7 @@ export class NativeBulkLink implements BulkLink {
   readonly id: number;
   readonly peer: string;
   storage?: SharedStorage;
+  pageSharing?: PageSharing;
   readonly #engine: NativeEngine;
   readonly #onSend: BulkLinkOptions['onSend'];
   readonly #transferListeners: Map<number, Listener<EngineEvent>>;
@@ -257,6 +259,7 @@ export class NativeBulkLink implements BulkLink {
         isZeroCopy,
         digestKeyBytes(digestKey),
         options.isEmpty ?? false,
+        options.numaNodes ?? [],
       ),
     );
     let lastCounters: PageReceiveCounters = {

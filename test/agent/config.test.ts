@@ -52,6 +52,7 @@ test('a minimal file gets documented defaults', () => {
   assert.deepEqual(config.migrations, {
     directUnderKvm: true,
     diskReferences: true,
+    sharePages: true,
     maxCpuPercent: 0,
   });
   assert.equal(config.log.level, 'info');
@@ -132,7 +133,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [
       `${MINIMAL}\nmigrations: { concurent: 1 }`,
       /unknown key migrations\.concurent/,
-      /concurrent, resumeGraceMs, throttlePercentMax, allowPostcopy, directUnderKvm, diskReferences, maxCpuPercent, maxBandwidth/,
+      /concurrent, resumeGraceMs, throttlePercentMax, allowPostcopy, directUnderKvm, diskReferences, sharePages, maxCpuPercent, maxBandwidth/,
     ],
     [`${MINIMAL}\nlink: { maxBandwidth: fast }`, /link\.maxBandwidth/, /100MiB\/s/],
     [`${MINIMAL}\nlog: { level: loud }`, /log\.level/, /trace, debug, info/],

@@ -38,6 +38,7 @@ export const RECEIPT: MigrationReceipt = {
   heldPages: 5,
   indexedBytes: 16384,
   referencedBytes: 8192,
+  sharedBytes: 4096,
   transport: 'rdma',
   transportFallback: null,
   memory: 'stream',

@@ -13,6 +13,7 @@ import { after, test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { makeQcow2 } from '../disks/images.ts';
+import { migrateOverChannels } from '../hypervisors/stream/channels.ts';
 import { withMonitor } from '../lifecycles/vm.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
@@ -52,6 +53,10 @@ for (const args of RELEASES) {
     });
     assert.deepEqual([receipt.verified, receipt.zeroPages > 0], [true, true]);
   });
+  if (args !== DEBIAN_12) {
+    test(`QEMU ${version}: the pages of multifd channels reach a QEMU that has none`, (t) =>
+      migrateOverChannels(t, qemu, { hasBitmap: true }));
+  }
   for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the downtime is within the limit`, async (t) => {

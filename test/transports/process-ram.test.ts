@@ -24,7 +24,7 @@ for (const firstPage of [0, 3]) {
     const mapping = sharedFiles(process.pid).find(({ inode }) => inode === before.ino);
     assert.ok(mapping);
     const address = mapping.address + BigInt(firstPage * PAGE_BYTES);
-    const to = openProcessRam(process.pid, address, from.sizeBytes);
+    const to = openProcessRam(process.pid, [{ address, sizeBytes: from.sizeBytes }]);
 
     await new Promise<void>((resolve, reject) => {
       const name = { transferId: 1, epoch: 1, digestKey: DIGEST_KEY };

@@ -173,6 +173,7 @@ Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
   Set(out, "pendingPages", counters.pending_pages);
   Set(out, "indexedBytes", counters.indexed_bytes);
   Set(out, "referencedBytes", counters.referenced_bytes);
+  Set(out, "sharedBytes", counters.shared_bytes);
   Set(out, "localBytes", counters.local_bytes);
   Set(out, "compressedBytes", counters.compressed_bytes);
   return out;

@@ -10,11 +10,8 @@
 #include <algorithm>
 #include <cstring>
 
-#include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"
-#include "binding/disk_binding.h"
 #include "binding/engine/arguments.h"
-#include "binding/storage_binding.h"
 #include "engine/transfer/byte_transfer.h"
 
 namespace dwcp {
@@ -69,6 +66,8 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::Expedite>("expedite"),
                       InstanceMethod<&EngineWrap::SetCodecPolicy>("setCodecPolicy"),
                       InstanceMethod<&EngineWrap::ShareContent>("shareContent"),
+                      InstanceMethod<&EngineWrap::SharePages>("sharePages"),
+                      InstanceMethod<&EngineWrap::LendPages>("lendPages"),
                       InstanceMethod<&EngineWrap::ShareDisk>("shareDisk"),
                       InstanceMethod<&EngineWrap::ShareStorage>("shareStorage"),
                       InstanceMethod<&EngineWrap::TuneLink>("tuneLink"),
@@ -227,27 +226,6 @@ void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {
   policy.wire_bytes_per_sec = ToUint64(info, 4);
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) link->SetCodecPolicy(policy);
-}
-
-void EngineWrap::ShareContent(const Napi::CallbackInfo& info) {
-  std::shared_ptr<ContentStore> store = ContentCacheWrap::From(info[1]).store();
-  Engine::Guard guard(engine_.get());
-  Link* link = engine_->link(Int(info, 0));
-  if (link != nullptr) link->content().Share(std::move(store));
-}
-
-// shareDisk(link, transferId, epoch, contents)
-void EngineWrap::ShareDisk(const Napi::CallbackInfo& info) {
-  const TransferName name{ToUint64(info, 1), info[2].As<Napi::Number>().Uint32Value()};
-  Engine::Guard guard(engine_.get());
-  if (Link* link = engine_->link(Int(info, 0))) dwcp::ShareDisk(&link->content(), name, info[3]);
-}
-
-// shareStorage(link, transferId, epoch, disks)
-void EngineWrap::ShareStorage(const Napi::CallbackInfo& info) {
-  const TransferName name{ToUint64(info, 1), info[2].As<Napi::Number>().Uint32Value()};
-  Engine::Guard guard(engine_.get());
-  if (Link* link = engine_->link(Int(info, 0))) dwcp::ShareStorage(&link->content(), name, info[3]);
 }
 
 Napi::Value EngineWrap::TuneLink(const Napi::CallbackInfo& info) {

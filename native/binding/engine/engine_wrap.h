@@ -33,6 +33,8 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   void ShareContent(const Napi::CallbackInfo& info);
   void ShareDisk(const Napi::CallbackInfo& info);
   void ShareStorage(const Napi::CallbackInfo& info);
+  void SharePages(const Napi::CallbackInfo& info);
+  void LendPages(const Napi::CallbackInfo& info);
   Napi::Value TuneLink(const Napi::CallbackInfo& info);
   Napi::Value LinkTuning(const Napi::CallbackInfo& info);
   Napi::Value PathFacts(const Napi::CallbackInfo& info);

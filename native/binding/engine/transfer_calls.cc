@@ -25,6 +25,16 @@ int Duplicate(const Napi::Value& local) {
   return fd < 0 ? -errno : fd;
 }
 
+// Nodes from 64 on are left out.
+uint64_t NodeBitsOf(const Napi::Array& nodes) {
+  uint64_t bits = 0;
+  for (uint32_t i = 0; i < nodes.Length(); i++) {
+    const uint32_t node = nodes.Get(i).As<Napi::Number>().Uint32Value();
+    if (node < 64) bits |= uint64_t{1} << node;
+  }
+  return bits;
+}
+
 }  // namespace
 
 Napi::Value EngineWrap::SendPages(const Napi::CallbackInfo& info) {
@@ -60,6 +70,7 @@ Napi::Value EngineWrap::ReceivePages(const Napi::CallbackInfo& info) {
                                                  std::move(region), std::move(digester));
   if (info[4].As<Napi::Boolean>()) receiver->AllowZeroCopyWrites();
   if (info[6].As<Napi::Boolean>()) receiver->StartEmpty();
+  receiver->PreferNumaNodes(NodeBitsOf(info[7].As<Napi::Array>()));
   const bool added = link->AddReceiver(std::move(receiver));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }

@@ -150,7 +150,7 @@ PageReceiver::WriteResult PageReceiver::WriteDeltaPage(uint64_t seq, uint64_t pa
 
 PageReceiver::WriteResult PageReceiver::WriteCachedPage(uint64_t seq, uint64_t page,
                                                         const ContentHash& hash, uint8_t* built) {
-  const bool has = link_->source() != nullptr && link_->source()->Read(hash, built);
+  const bool has = link_->content().Read(hash, built);
   const PageDigest digest = has ? digester_.Digest(built) : kNeverWritten;
   std::lock_guard<std::mutex> lock(StripeOf(page));
   return WriteRebuiltPage(seq, page, has ? built : nullptr, digest);
@@ -197,6 +197,7 @@ void PageReceiver::Write(const FrameHeader& header, const MapEntry* map, const u
   const StorageReaders readers = IsPlain(header, map) ? StorageReaders{} : Storage();
   {
     Engine::Unlocked unlocked(link_->engine());
+    const NumaPreference preference(numa_nodes_);
     chunk.map.assign(map, map + header.map_entries);
     const bool is_zero_copy = header.type == FrameType::kChunkZeroCopy;
     const uint8_t* source = records;

@@ -80,15 +80,21 @@ void PageSender::AddBatch(const PageSet& pages) {
   } else {
     first_round_page_ = page_count() + 1;
   }
-  if (references_ == nullptr && own_chooser_ == nullptr) {
-    const StorageIndexes indexes = link_->content().StorageIndexesOf(name_);
-    if (!indexes.empty()) references_ = std::make_unique<SentReferences>(indexes, page_count());
-    for (const auto& index : indexes) {
-      if (region_->mapped()) index->Follow(region_);
-    }
-  }
+  if (references_ == nullptr && own_chooser_ == nullptr) OpenReferences();
   if (references_ != nullptr) references_->Queued(pages);
   batches_.Add(pages, slice_pages, core_.next() - 1);
+}
+
+void PageSender::OpenReferences() {
+  const StorageIndexes indexes = link_->content().StorageIndexesOf(name_);
+  const std::shared_ptr<ArrivedPages>& arrived = link_->content().arrived_pages();
+  const std::optional<uint32_t> number = arrived ? arrived->FindVm(name_.id) : std::nullopt;
+  if (indexes.empty() && !number) return;
+  const SharingVm vm = number ? SharingVm{arrived, *number} : SharingVm{};
+  references_ = std::make_unique<SentReferences>(vm, indexes, page_count());
+  for (const auto& index : indexes) {
+    if (region_->mapped()) index->Follow(region_);
+  }
 }
 
 void PageSender::Tick(uint64_t now_us) {
@@ -287,8 +293,8 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     history_ = std::make_shared<PageHistory>(page_count(), hashed_pages_max_, digester_);
   }
   const std::shared_ptr<PageHistory> history = history_;
-  ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
-                         references_ != nullptr ? references_->indexes() : StorageIndexes{});
+  const std::shared_ptr<ContentFilter> cache = own_chooser_ == nullptr ? link_->filter() : nullptr;
+  ChunkReferences filter = references_ ? references_->NextFilter(cache) : ChunkReferences(cache);
   const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
   if (chooser.HasLead(backlog)) chunks_in_a_row_ = 0;
@@ -303,7 +309,8 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const Slice slice = TakeSlice(chunk_bytes, nullptr);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
-  const EncodeContext context{history.get(), &filter, seq, core_.cumulative(), slice.is_resend};
+  EncodeContext context{history.get(), &filter, seq, core_.cumulative(), slice.is_resend};
+  if (filter.shares_pages()) context.crcs = &buffer->offered_pages;
   EncodedPages built;
   uint64_t page = slice.first;
   uint64_t cpu_us, took_us;
@@ -400,6 +407,7 @@ SendCounters PageSender::counters() const {
   if (references_ != nullptr) {
     counters.indexed_bytes = references_->indexed_bytes();
     counters.referenced_bytes = references_->referenced_bytes();
+    counters.shared_bytes = references_->shared_bytes();
   }
   return counters;
 }

@@ -13,10 +13,20 @@ constexpr uint64_t kTickUsMax = 200000;
 
 bool ChunkReferences::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
   if (first_ != nullptr && first_->Holds(bytes, crc, hash)) return true;
+  if (shares_pages() && vm_.arrived->Name(vm_.number, bytes, crc, hash)) {
+    shared_pages_.push_back(page_);
+    return true;
+  }
   const auto names = [&](const auto& index) { return index->Name(bytes, crc, hash); };
   if (std::none_of(indexes_.begin(), indexes_.end(), names)) return false;
-  pages_.push_back(page_);
+  stored_pages_.push_back(page_);
   return true;
+}
+
+ChunkReferences SentReferences::NextFilter(std::shared_ptr<ContentFilter> first) const {
+  if (has_ended_) return ChunkReferences(std::move(first));
+  const bool uses_storage = is_allowed_ && !is_full();
+  return ChunkReferences(std::move(first), vm_, uses_storage ? indexes_ : StorageIndexes{});
 }
 
 void SentReferences::Tick(uint64_t now_us, const SenderState& sender) {
@@ -78,9 +88,11 @@ void SentReferences::Built(const ChunkReferences& chunk, const EncodedPages& bui
     whole_pages_ += built.whole;
     whole_bytes_ += built.encoded_bytes - name_bytes;
   }
-  if (chunk.pages().empty()) return;
-  for (const uint32_t page : chunk.pages()) referenced_.Add(page);
-  buffer->stored_pages = static_cast<uint32_t>(chunk.pages().size());
+  for (const uint32_t page : chunk.shared_pages()) shared_.Add(page);
+  shared_pages_ += chunk.shared_pages().size();
+  if (chunk.stored_pages().empty()) return;
+  for (const uint32_t page : chunk.stored_pages()) referenced_.Add(page);
+  buffer->stored_pages = static_cast<uint32_t>(chunk.stored_pages().size());
   waiting_pages_ += buffer->stored_pages;
   waiting_bytes_ += buffer->payload_bytes;
   accepted_pages_ += buffer->stored_pages;
@@ -88,6 +100,7 @@ void SentReferences::Built(const ChunkReferences& chunk, const EncodedPages& bui
 }
 
 void SentReferences::Released(const Buffer& buffer) {
+  if (vm_.arrived != nullptr) vm_.arrived->Record(vm_.number, buffer.offered_pages);
   account_.Acknowledged(buffer.wire_bytes());
   if (buffer.stored_pages == 0) return;
   has_referenced_ = true;
@@ -98,6 +111,11 @@ void SentReferences::Released(const Buffer& buffer) {
 }
 
 bool SentReferences::Refused(uint32_t page) {
+  if (shared_.Has(page)) {
+    shared_.Remove(page);
+    shared_pages_--;
+    return true;
+  }
   if (!referenced_.Has(page)) return false;
   referenced_.Remove(page);
   accepted_pages_--;

@@ -1,11 +1,12 @@
-// The sender's side of references to disks that both hosts can read. Storage and the link work side
-// by side: a page that is not indexed yet, or that storage has no time for, is sent in full.
-// Every method requires the engine's lock, unless it says otherwise.
+// The sender's side of references to VMs that have arrived, and to disks that both hosts can read.
+// Storage and the link work side by side: a page that is not indexed yet, or that storage has no
+// time for, is sent in full. Every method requires the engine's lock, unless it says otherwise.
 #pragma once
 #include <algorithm>
 #include <memory>
 #include <vector>
 
+#include "cache/arrived_pages.h"
 #include "codec/page_encoder.h"
 #include "codec/storage.h"
 #include "core/refusal_log.h"
@@ -16,29 +17,45 @@
 
 namespace dwcp {
 
-// The filter for one chunk: the link's own first, then the disks. Used without the engine's lock.
+// A transfer's place among the VMs that share their pages.
+struct SharingVm {
+  std::shared_ptr<ArrivedPages> arrived;  // null if it shares none
+  uint32_t number = 0;
+};
+
+// The filter for one chunk. It tries the cheapest for the peer first: the link's own filter, other
+// VMs, and then the disks. Used without the engine's lock.
 class ChunkReferences final : public ContentFilter {
  public:
   // `first` may be null.
-  ChunkReferences(std::shared_ptr<ContentFilter> first, StorageIndexes indexes)
-      : first_(std::move(first)), indexes_(std::move(indexes)) {}
+  explicit ChunkReferences(std::shared_ptr<ContentFilter> first, SharingVm vm = {},
+                           StorageIndexes indexes = {})
+      : first_(std::move(first)), vm_(std::move(vm)), indexes_(std::move(indexes)) {}
   // Names the page that the encoder gets next.
   void At(uint64_t page) { page_ = static_cast<uint32_t>(page); }
   bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) override;
   void Refused() override {}
-  const std::vector<uint32_t>& pages() const { return pages_; }
+  bool shares_pages() const { return vm_.arrived != nullptr; }
+  // The pages that refer to other VMs, and those that refer to disks.
+  const std::vector<uint32_t>& shared_pages() const { return shared_pages_; }
+  const std::vector<uint32_t>& stored_pages() const { return stored_pages_; }
 
  private:
   const std::shared_ptr<ContentFilter> first_;
+  const SharingVm vm_;
   const StorageIndexes indexes_;
   uint32_t page_ = 0;
-  std::vector<uint32_t> pages_;
+  std::vector<uint32_t> shared_pages_, stored_pages_;
 };
 
 class SentReferences {
  public:
-  SentReferences(StorageIndexes indexes, uint64_t page_count)
-      : indexes_(std::move(indexes)), queued_(page_count), referenced_(page_count) {}
+  SentReferences(SharingVm vm, StorageIndexes indexes, uint64_t page_count)
+      : vm_(std::move(vm)),
+        indexes_(std::move(indexes)),
+        queued_(page_count),
+        referenced_(page_count),
+        shared_(page_count) {}
   ~SentReferences() { End(); }
 
   struct SenderState {
@@ -53,8 +70,8 @@ class SentReferences {
   void Queued(const PageSet& pages);
   // Whether storage has as many references to read as it may have.
   bool is_full() const { return is_allowed_ && waiting_pages_ >= window_pages_; }
-  // The indexes for the next chunk; none if it must make no references.
-  StorageIndexes indexes() const { return is_allowed_ && !is_full() ? indexes_ : StorageIndexes{}; }
+  // The filter for the next chunk. It has only `first` if the chunk must make no references.
+  ChunkReferences NextFilter(std::shared_ptr<ContentFilter> first) const;
   void Built(const ChunkReferences& chunk, const EncodedPages& built, Buffer* buffer);
   void Released(const Buffer& buffer);
   // Returns false if the page was not sent as such a reference.
@@ -64,6 +81,7 @@ class SentReferences {
   uint64_t waiting_bytes() const { return waiting_bytes_; }
   uint64_t indexed_bytes() const { return Sum(&StorageIndex::read_bytes); }
   uint64_t referenced_bytes() const { return accepted_pages_ * kPageBytes; }
+  uint64_t shared_bytes() const { return shared_pages_ * kPageBytes; }
 
  private:
   // The upper bound leaves room below the limit at which the sender would stop altogether.
@@ -75,12 +93,14 @@ class SentReferences {
   // What a page takes on the wire if it is sent in full.
   double WholeBytes() const;
 
+  const SharingVm vm_;
   const StorageIndexes indexes_;
   // The cores that indexing and the encoders are assumed to share. It counts only on a busy host,
   // whose other cores belong to the VMs.
   const uint64_t cores_ = std::min<uint64_t>(2, UsableCores());
   StorageAccount account_;
-  PageSet queued_, referenced_;
+  PageSet queued_, referenced_, shared_;
+  uint64_t shared_pages_ = 0;
   uint64_t ticked_us_ = 0, index_cpu_us_ = 0;
   uint64_t acked_seq_ = 0;              // at the last tick
   uint64_t last_seq_with_storage_ = 0;  // the newest chunk when storage was last in use

@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "codec/content.h"
 #include "core/check.h"
 #include "crypto/encryptor.h"
 #include "engine/frame.h"
@@ -121,6 +122,8 @@ struct Buffer {
   PayloadKind payload_kind;
   // The plaintext pages that Encrypt reads for a `kCiphertext` payload.
   std::vector<const uint8_t*> sources;
+  // Its pages, if other VMs may refer to them once the chunk is acknowledged.
+  std::vector<PageWithCrc> offered_pages;
   bool may_sources_change = true;
   uint8_t* payload = nullptr;
   size_t capacity = 0;
@@ -205,6 +208,7 @@ class BufferPool {
     // A socket may still have to deliver these bytes. It keeps the pages that are unmapped here.
     if (buffer->payload_kind == PayloadKind::kCiphertext && !buffer->consumed) buffer->Free();
     buffer->released = buffer->end = buffer->resent = buffer->consumed = false;
+    buffer->offered_pages.clear();
     buffer->encryptor.reset();
     buffer->source_pin.reset();
     buffer->follows.reset();

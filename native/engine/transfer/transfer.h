@@ -23,6 +23,7 @@
 #include "engine/transfer/staging.h"
 #include "engine/transfer/transfer_name.h"
 #include "engine/wakeup_watch.h"
+#include "memory/numa_preference.h"
 #include "memory/page_digests.h"
 #include "memory/page_queue.h"
 #include "memory/page_set.h"
@@ -38,7 +39,7 @@ struct SendCounters {
   uint64_t zero_pages = 0, duplicate_pages = 0, delta_pages = 0, compressed_pages = 0;
   uint64_t raw_pages = 0, raw_bytes = 0, wire_bytes = 0, acked_bytes = 0;
   uint64_t pending_pages = 0, local_bytes = 0, compressed_bytes = 0;
-  uint64_t indexed_bytes = 0, referenced_bytes = 0;
+  uint64_t indexed_bytes = 0, referenced_bytes = 0, shared_bytes = 0;
 };
 
 struct ReceiveCounters {
@@ -175,6 +176,7 @@ class PageSender final : public Sender {
   using Slice = PageBatches::Slice;
   bool sends_pages() const override { return true; }
   void AddBatch(const PageSet& pages);
+  void OpenReferences();
   // Takes the next batch from the region's queue, once the last one is in chunks.
   void Refill();
   const uint8_t* PageBytes(uint64_t page) const {
@@ -222,7 +224,7 @@ class PageSender final : public Sender {
   // Lists of refused pages that overtook an earlier list on another stream, by their first number.
   // Without them, the pages would wait until the receiver repeats its lists.
   std::map<uint64_t, std::vector<uint32_t>> early_refusals_;
-  std::unique_ptr<SentReferences> references_;  // null without a disk that both hosts can read
+  std::unique_ptr<SentReferences> references_;  // null if there is nothing to refer to
   SendCounters counters_;
   bool all_zero_ = false;      // the last chunk had only zero pages
   uint8_t random_chunks_ = 0;  // consecutive incompressible chunks, up to kRandomChunks
@@ -302,6 +304,8 @@ class PageReceiver final : public Receiver {
   void AllowZeroCopyWrites() { allows_zero_copy_writes_ = true; }
   // Declares that the region holds only zeros.
   void StartEmpty() { starts_empty_ = true; }
+  // For the pages that writing allocates. See NumaPreference.
+  void PreferNumaNodes(uint64_t nodes) { numa_nodes_ = nodes; }
   uint64_t ZeroCopyBytes(const Stream* stream) const override;
   std::optional<ZeroCopyGrant> OpenWindow(Stream* stream, uint64_t seq, Window window,
                                           std::string* why) override;
@@ -417,6 +421,7 @@ class PageReceiver final : public Receiver {
   RefusedPages refused_pages_;
   PageSet received_pages_;
   std::array<std::mutex, kStripes> stripes_;
+  uint64_t numa_nodes_ = 0;
   bool starts_empty_ = false;
   bool allows_zero_copy_writes_ = false;
   bool revoked_ = false;

@@ -81,6 +81,7 @@ void PageReceiver::OnWakeup() {
   if (!waiting_.empty()) wakeup_->Signal();
   {
     Engine::Unlocked unlocked(link_->engine());
+    const NumaPreference preference(numa_nodes_);
     for (const StoredPages& stored : chunk.stored) WriteStoredPages(stored, &chunk);
     chunk.stored.clear();
   }

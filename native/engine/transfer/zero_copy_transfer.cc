@@ -200,6 +200,7 @@ std::optional<ZeroCopyGrant> PageReceiver::OpenWindow(Stream* stream, uint64_t s
   std::shared_ptr<RegionPin> pin;
   {
     Engine::Unlocked unlocked(link_->engine());
+    const NumaPreference preference(numa_nodes_);
     pin = stream->rdma()->PinWindow(region_, window, RdmaPath::PinUse::kGranted, why);
   }
   if (pin == nullptr) return {};
@@ -263,6 +264,7 @@ ssize_t PageReceiver::ReadInPlace(int socket, const FrameHeader& header, const M
     }
   };
   each_page([this](uint64_t page) { digests_.Set(page, kTorn); });
+  const NumaPreference preference(numa_nodes_);
   const ssize_t got = readv(socket, runs.parts, runs.count);
   if (got >= 0 || errno != EFAULT) return got;
   // A RAM file was truncated, or its file system is full. The region's guard notices that only when

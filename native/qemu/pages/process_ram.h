@@ -27,6 +27,7 @@ class ProcessRam final : public PageFile {
   ProcessRam(pid_t pid, std::vector<MappedBlock> blocks);
   ~ProcessRam() override;
 
+  const std::vector<MappedBlock>& blocks() const { return blocks_; }
   uint64_t size_bytes() const;
   int Read(uint64_t page, uint8_t* to) override;
   int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override;

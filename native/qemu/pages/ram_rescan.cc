@@ -15,7 +15,7 @@ constexpr uint64_t kSlicePages = 16384;
 
 void RamRescan::OnToken(const Token& token) {
   const bool ends_ram = is_last_section_ && token.kind == TokenKind::kEndOfRecords;
-  if (is_running() || (ends_ram && !unscanned_.empty())) return deferred_.push_back({token, {}});
+  if (is_running() || (ends_ram && !unscanned_.empty())) return deferred_.OnToken(token);
   switch (token.kind) {
     case TokenKind::kRamBlock:
       AddBlock(token);
@@ -36,11 +36,7 @@ void RamRescan::OnToken(const Token& token) {
 }
 
 void RamRescan::OnBytes(const uint8_t* bytes, size_t count) {
-  if (is_running()) {
-    std::vector<uint8_t>& payload = deferred_.back().payload;
-    payload.insert(payload.end(), bytes, bytes + count);
-    return;
-  }
+  if (is_running()) return deferred_.OnBytes(bytes, count);
   if (awaited_digest_ != nullptr) RecordContent(bytes, count);
   sink_->OnBytes(bytes, count);
 }
@@ -87,11 +83,7 @@ void RamRescan::Step(uint8_t* buffer, size_t buffer_bytes) {
     Insert(changed_.back(), buffer + at);
     changed_.pop_back();
   }
-  if (!changed_.empty() || !unscanned_.empty()) return;
-  for (const auto& [token, payload] : std::exchange(deferred_, {})) {
-    sink_->OnToken(token);
-    if (!payload.empty()) sink_->OnBytes(payload.data(), payload.size());
-  }
+  if (changed_.empty() && unscanned_.empty()) deferred_.PassTo(sink_);
 }
 
 void RamRescan::ScanSlice() {

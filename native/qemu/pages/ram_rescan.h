@@ -10,6 +10,7 @@
 
 #include "memory/page_digester.h"
 #include "memory/page_table.h"
+#include "qemu/held_tokens.h"
 #include "qemu/stream_parser.h"
 
 namespace dwcp::qemu {
@@ -45,10 +46,6 @@ class RamRescan final : public TokenSink {
     uint64_t offset;
     uint64_t address;
   };
-  struct DeferredToken {
-    Token token;
-    std::vector<uint8_t> payload;
-  };
   void AddBlock(const Token& token);
   void RecordPage(const Token& token);
   void RecordContent(const uint8_t* bytes, size_t count);
@@ -66,7 +63,7 @@ class RamRescan final : public TokenSink {
   bool is_last_section_ = false;
   std::vector<ChangedPage> changed_;
   // The end of the RAM, and what came in the same read.
-  std::vector<DeferredToken> deferred_;
+  HeldTokens deferred_;
 };
 
 }  // namespace dwcp::qemu

@@ -92,6 +92,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
       contentCache: contentCache === undefined ? null : openContentCache(contentCache),
       threads: options.threads,
       diskReferences: options.diskReferences,
+      sharePages: options.sharePages,
     }),
     hypervisors: new Map<MigratedKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir, memoryOvercommit })],

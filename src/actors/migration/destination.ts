@@ -233,6 +233,7 @@ export class DestinationSession {
     const received = { guest: outcome.value, epoch, state, headStartUs };
     // Only now, so that the news for the source does not wait for the node's work.
     context.effect(() => this.#options.onGuestReceived(received));
+    context.effect(() => this.#incoming?.vmm?.lendPages?.());
   }
 
   #step(input: DestinationInput, context: Context): void {

@@ -1,13 +1,13 @@
 /** Computes the progress that users see from a transfer's counters. */
 import type { MigrationPhase } from '../../api.ts';
 import type { TransferProgress } from '../../ports/hypervisor.ts';
-import type { SharedDiskReadCounters } from '../../ports/transport.ts';
+import type { ReferenceCounters } from '../../ports/transport.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 
-export type TransferCounters = TransferProgress & SharedDiskReadCounters;
+export type TransferCounters = TransferProgress & ReferenceCounters;
 
 /** Adds the counters of earlier attempts to those of the current one. */
 export function addCounters(current: TransferCounters, before: TransferCounters): TransferCounters {
@@ -23,7 +23,13 @@ export function addCounters(current: TransferCounters, before: TransferCounters)
     ackedBytes: current.ackedBytes + before.ackedBytes,
     indexedBytes: (current.indexedBytes ?? 0) + (before.indexedBytes ?? 0),
     referencedBytes: (current.referencedBytes ?? 0) + (before.referencedBytes ?? 0),
+    sharedBytes: (current.sharedBytes ?? 0) + (before.sharedBytes ?? 0),
   };
+}
+
+/** The memory that the destination has found on disks or in other VMs. Only a first round has any. */
+export function bytesFoundAtDestination(counters: TransferCounters): number {
+  return (counters.referencedBytes ?? 0) + (counters.sharedBytes ?? 0);
 }
 
 /**
@@ -58,7 +64,7 @@ export class GoodputMeter {
 
 /**
  * Measures the compression ratio: memory bytes per wire byte since the previous sample, excluding
- * zero pages and references to shared storage, which later rounds do not make.
+ * zero pages and references, which later rounds do not make.
  */
 export class CompressionRatioMeter {
   #lastMemoryBytes = 0;
@@ -67,7 +73,7 @@ export class CompressionRatioMeter {
   sample(transfer: TransferCounters): number {
     const { duplicatePages, deltaPages, compressedPages, rawPages, wireBytes } = transfer;
     const pages = duplicatePages + deltaPages + compressedPages + rawPages;
-    const memoryBytes = pages * PAGE_BYTES - (transfer.referencedBytes ?? 0);
+    const memoryBytes = pages * PAGE_BYTES - bytesFoundAtDestination(transfer);
     const memoryBytesDelta = memoryBytes - this.#lastMemoryBytes;
     const wireBytesDelta = wireBytes - this.#lastWireBytes;
     this.#lastMemoryBytes = memoryBytes;

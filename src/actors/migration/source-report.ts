@@ -21,6 +21,7 @@ import { mismatchErrorOf, summarizeVerification } from './comparison.ts';
 import { firstRoundBytesOf } from './parameters.ts';
 import {
   addCounters,
+  bytesFoundAtDestination,
   CompressionRatioMeter,
   finalPhase,
   GoodputMeter,
@@ -65,7 +66,7 @@ export class SourceReportBuilder {
   /** The totals of earlier attempts, which ended when the destination's agent died. */
   #earlierAttemptTotals: TransferCounters = EMPTY_TRANSFER_PROGRESS;
   #goodputBytesPerSec = 0;
-  #lastSharedDiskReadBytes = 0;
+  #referencedBytesAtLastRound = 0;
   #wireBytesAtLastRound = 0;
   #isFirstRound = true;
   #downtimeMs = 0;
@@ -112,9 +113,10 @@ export class SourceReportBuilder {
     // converts it to bytes of guest memory.
     const maxBytesPerSec =
       this.#options.maxBandwidth() * this.#compressionMeter.sample(this.#transferCounters);
-    const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transferCounters;
-    const referencedBytes = Math.max(0, total - this.#lastSharedDiskReadBytes);
-    this.#lastSharedDiskReadBytes = total;
+    const { dirtyBytesPerSec } = this.#transferCounters;
+    const total = bytesFoundAtDestination(this.#transferCounters);
+    const referencedBytes = Math.max(0, total - this.#referencedBytesAtLastRound);
+    this.#referencedBytesAtLastRound = total;
     const nonZeroBytes = this.#transferCounters.rawBytes - this.#earlierAttemptTotals.rawBytes;
     const dataBytes = this.#isFirstRound ? nonZeroBytes - referencedBytes : undefined;
     this.#isFirstRound = false;
@@ -153,6 +155,7 @@ export class SourceReportBuilder {
       rawPages: this.#transferCounters.rawPages,
       indexedBytes: this.#transferCounters.indexedBytes ?? 0,
       referencedBytes: this.#transferCounters.referencedBytes ?? 0,
+      sharedBytes: this.#transferCounters.sharedBytes ?? 0,
       cuts: this.#machine.cuts,
       restarts: this.#machine.restarts,
       heldPages: this.#machine.pagesAlreadyAtPeer,
@@ -180,7 +183,12 @@ export class SourceReportBuilder {
 
   status(sessionResult: SourceSessionResult | null, nowUs: number): SessionStatus {
     const { parameters, from, to } = this.#options;
-    const { indexedBytes: _, referencedBytes: __, ...transfer } = this.#transferCounters;
+    const {
+      indexedBytes: _,
+      referencedBytes: __,
+      sharedBytes: ___,
+      ...transfer
+    } = this.#transferCounters;
     const result = sessionResult?.result ?? null;
     const isFailure = result !== null && result.type !== 'moved';
     const error = isFailure ? result.error : this.#machine.failure;

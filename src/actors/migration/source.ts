@@ -18,7 +18,7 @@ import {
 } from '../../protocols/migration/source.ts';
 import { isLive } from '../../protocols/migration/types.ts';
 import type { FrozenCopyStatus } from '../../protocols/ownership/claim.ts';
-import { transferIdsOf } from '../../protocols/vmm/transfer-ids.ts';
+import { pagesTransferId, transferIdsOf } from '../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../util/assert.ts';
 import {
   type Completion,
@@ -498,6 +498,11 @@ export class SourceSession {
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),
     };
+    const { pageSharingKey } = negotiatedOptions.endpoint;
+    if (pageSharingKey !== undefined) {
+      const transferId = pagesTransferId(parameters.transferId);
+      context.effect(() => link.bulk.pageSharing?.use(transferId, pageSharingKey));
+    }
     context.effect(() =>
       prepareAndOpenOutgoing(guest, parameters, options, this.#migrationSide.opening(onOpened)),
     );

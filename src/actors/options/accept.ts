@@ -127,6 +127,7 @@ export const NODE_OPTIONS = {
   directUnderKvm: flag,
   memoryOvercommit: numberInRange({ min: 1, max: 100 }),
   diskReferences: flag,
+  sharePages: flag,
   maxCpuPercent: integerInRange({ min: 0, max: 6400 }),
 };
 

@@ -135,6 +135,13 @@ function describeDiskReferences({
   ];
 }
 
+function describeSharedPages({ sharedBytes }: MigrationReceipt): readonly string[] {
+  if (sharedBytes === 0) return [];
+  return [
+    `the destination copied ${formatBytes(sharedBytes)} of memory from VMs that it had received`,
+  ];
+}
+
 function describeTransport({ transport, transportFallback }: MigrationReceipt): readonly string[] {
   if (transportFallback !== null) return [`transport fell back to TCP: ${transportFallback}`];
   return transport === 'rdma' ? ['transport: RDMA'] : [];
@@ -161,6 +168,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
     ...describeCutover(receipt),
     ...describeDataPath(receipt),
     ...describeDiskReferences(receipt),
+    ...describeSharedPages(receipt),
     ...describeTransport(receipt),
     ...describeInterruptions(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),

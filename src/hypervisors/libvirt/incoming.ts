@@ -217,7 +217,12 @@ export class DomainIncoming implements IncomingGuest {
       : { takesPages, reason: warnings.streamReason };
     this.#diskDeduplicationOffer = offerDisksForDeduplication(options, files);
     this.#diskDeduplicationOffer.allow(files);
-    this.endpoint = { ...offer, keptDisks: this.#diskDeduplicationOffer.secrets, cookie };
+    this.endpoint = {
+      ...offer,
+      keptDisks: this.#diskDeduplicationOffer.secrets,
+      pageSharingKey: options.link.pageSharing?.key,
+      cookie,
+    };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLostError(domain.id.name));
     this.#watchQemu();
   }
@@ -271,6 +276,10 @@ export class DomainIncoming implements IncomingGuest {
       this.#close();
       done(arrived);
     });
+  }
+
+  lendPages(): void {
+    this.#memory?.lendPages();
   }
 
   detach(): void {

@@ -9,7 +9,11 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../ports/hypervisor.ts';
-import type { BeginMigrationResult } from '../../ports/libvirt/daemon.ts';
+import {
+  type BeginMigrationResult,
+  MIGRATE_FLAGS,
+  type MigrationPhaseInput,
+} from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { Digests } from '../../ports/memory.ts';
@@ -20,6 +24,7 @@ import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import { definitionChecksum, withPersistentTpmXml } from '../../protocols/libvirt/definition.ts';
 import { type DomainDisk, disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
 import { filteredCookieOf, redirectsSpiceViewers } from '../../protocols/libvirt/launch.ts';
+import { chooseChannelCount, type MultifdFacts } from '../../protocols/libvirt/multifd.ts';
 import {
   DomainSource,
   type DomainSourceEffect,
@@ -70,6 +75,8 @@ interface MigrationResources {
   readonly digests: RamDigestsWithCoverage | null;
   readonly rescan: RamRescan | undefined;
   readonly sendsSeparatePages: boolean;
+  /** Of multifd; 0 for a single stream. */
+  readonly channelCount: number;
   readonly disks: readonly DomainDisk[];
   readonly uncopiedDiskFiles: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => MigrationStreamCarrier;
@@ -102,7 +109,8 @@ export class DomainOutgoing implements OutgoingMigration {
     const { domain } = vm;
     const { streams } = domain.host;
     const cookie = filteredCookieOf(options.endpoint);
-    const job = yield* beginMigrationJob(vm, options);
+    const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
+    const job = yield* beginMigrationJob(vm, options, settings);
     const xml = parseXml(options.launch.xml);
     const files = uncopiedFiles(xml, options.launch);
     const digests = openCustomCarrier
@@ -114,6 +122,13 @@ export class DomainOutgoing implements OutgoingMigration {
     const sendsSeparatePages =
       openCustomCarrier === undefined && options.endpoint.takesPages === true;
     if (options.verifies && !sendsSeparatePages) refuseUndetectableMissedWrites(digests);
+    const channelCount = sendsSeparatePages
+      ? yield* countChannels(domain, {
+          domain: xml,
+          settings,
+          linkPolicy: options.link.codecPolicy(),
+        })
+      : 0;
     const openCarrier = (carrierOptions: CarrierOptions): MigrationStreamCarrier => {
       if (sendsSeparatePages)
         return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
@@ -128,6 +143,7 @@ export class DomainOutgoing implements OutgoingMigration {
         digests,
         rescan,
         sendsSeparatePages,
+        channelCount,
         disks: disksOf(xml),
         uncopiedDiskFiles: files,
         openCarrier,
@@ -170,6 +186,7 @@ export class DomainOutgoing implements OutgoingMigration {
       ...carrierOptions,
       ramBlocks: options.launch.memoryBlocks,
       rescan: resources.rescan,
+      channelCount: resources.channelCount,
       onFailure,
     });
     this.writes = this.#streamCarrier.writes;
@@ -292,7 +309,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   #perform(effect: DomainSourceEffect): void {
     const { domain } = this.#vm;
-    const { job, cookie, socket } = this.#resources;
+    const { job, cookie } = this.#resources;
     const answer =
       (tag: DomainSourceTag): Completion<unknown> =>
       (outcome) =>
@@ -307,8 +324,7 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'recordRunning':
         return answer(effect.tag)(attempt(() => recordWasRunning(domain, effect.wasRunning)));
       case 'perform': {
-        const parameters = { migrate_uri: socket.uri };
-        const phase = { parameters, cookie, flags: SOURCE_MIGRATE_FLAGS };
+        const phase = performPhaseOf(this.#resources);
         return job.connection.performMigration(domain.id, phase, (performOutcome) => {
           if (performOutcome.ok && redirectsSpiceViewers(cookie))
             domain.run(awaitSpiceHandover(domain), answer(effect.tag));
@@ -344,10 +360,10 @@ export class DomainOutgoing implements OutgoingMigration {
 function* beginMigrationJob(
   vm: SourceDomain,
   options: OutgoingOptions<DomainLaunch>,
+  settings: unknown,
 ): Steps<MigrationJob> {
   const { domain, liveXmlAtDescribe } = vm;
   const { host, id } = domain;
-  const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs =
     numberOrNull(fieldsOf(settings)['downtime-limit']) ?? QEMU_DEFAULT_DOWNTIME_MS;
   const outgoing = {
@@ -367,6 +383,26 @@ function* beginMigrationJob(
   const change = findDomainChange(options.launch.xml, xml, liveXmlAtDescribe);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
+}
+
+function* countChannels(
+  domain: Domain,
+  facts: Omit<MultifdFacts, 'version' | 'coreCount'>,
+): Steps<number> {
+  const coreCount = domain.host.streams.multifdCoreCount;
+  if (coreCount === undefined) return 0;
+  const version = yield* call((done) => domain.execute('query-version', {}, done));
+  return chooseChannelCount({ ...facts, version, coreCount });
+}
+
+function performPhaseOf({ socket, cookie, channelCount }: MigrationResources): MigrationPhaseInput {
+  const parameters = { migrate_uri: socket.uri };
+  if (channelCount === 0) return { parameters, cookie, flags: SOURCE_MIGRATE_FLAGS };
+  return {
+    parameters: { ...parameters, 'parallel.connections': channelCount },
+    cookie,
+    flags: SOURCE_MIGRATE_FLAGS | MIGRATE_FLAGS.parallel,
+  };
 }
 
 function domainChangedError(name: string, difference: string): DwcpError {

@@ -44,6 +44,8 @@ export interface VmmIncoming {
   recheckAdmission(done: Completion<void>): void;
   /** Replaces `resume` for a VM that was paused at its source. */
   arrivePaused(done: Completion<Guest>): void;
+  /** Once the VM has arrived: lets later VMs of its link copy pages from its shared RAM. */
+  lendPages?(): void;
 }
 
 /** An interrupted migration can continue with the pages that have arrived. */

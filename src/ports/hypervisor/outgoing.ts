@@ -4,12 +4,7 @@ import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { DiskDescription } from '../guest-description.ts';
 import type { DigestKey, Digests, WriteSample } from '../memory.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
-import type {
-  BulkLink,
-  PageClasses,
-  SharedDiskReadCounters,
-  TransferIdentity,
-} from '../transport.ts';
+import type { BulkLink, PageClasses, ReferenceCounters, TransferIdentity } from '../transport.ts';
 import type { IncomingEndpoint } from '../vmm/endpoint.ts';
 import type { Launch } from '../vmm/launch-data.ts';
 import type {
@@ -33,7 +28,7 @@ export interface OutgoingMigration {
    */
   throttle(percent: number, done: Completion<void>): void;
   /** Returns the current counters. Cheap, and safe to call at any time. */
-  progress(): TransferProgress & SharedDiskReadCounters;
+  progress(): TransferProgress & ReferenceCounters;
   /**
    * Pauses the VM, confirms that nothing writes to its memory any more, and sends the remaining
    * dirty pages. For the built-in test VM it completes when all pages are acknowledged. For QEMU it

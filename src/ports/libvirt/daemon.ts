@@ -80,10 +80,16 @@ export const MIGRATE_FLAGS = {
   /** Begin starts a job that lasts until Confirm, or until its connection closes. */
   changeProtection: 256,
   unsafe: 512,
+  /** QEMU sends its pages on multifd channels. */
+  parallel: 1 << 17,
 } as const;
 
-/** libvirt's typed parameters, such as `destination_xml` and `migrate_uri`. */
-export type MigrateParameters = Readonly<Record<string, string>>;
+/** libvirt's typed parameters. */
+export type MigrateParameters = {
+  readonly destination_xml?: string;
+  readonly migrate_uri?: string;
+  readonly 'parallel.connections'?: number;
+};
 
 export interface MigrationPhaseInput {
   readonly parameters: MigrateParameters;

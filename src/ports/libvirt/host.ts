@@ -210,6 +210,8 @@ export interface StreamedVm extends Pick<QemuProcess, 'execute'> {
 export interface DomainStreams {
   /** An unused path, which the domain's QEMU may create. Throws if there is none. */
   newSocket(domain: string): StreamSocket;
+  /** The host's cores. Absent if its page carrier takes no multifd channels. */
+  readonly multifdCoreCount?: number | undefined;
   /** As `SourceMemory.openPageCarrier`. */
   openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): MigrationStreamCarrier;
   /** As `SourceMemory.openByteCarrier`. */

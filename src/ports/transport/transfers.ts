@@ -61,15 +61,17 @@ export interface PageClasses {
   readonly rawPages: number;
 }
 
-/** What references to disks that both hosts can read have read from them. Absent means 0. */
-export interface SharedDiskReadCounters {
+/** The first round's references to disks and to other VMs. Absent means 0. */
+export interface ReferenceCounters {
   /** The bytes that the sender read to index the disks. */
   readonly indexedBytes?: number;
   /** The memory that the receiver reads from the disks. Refused pages do not count. */
   readonly referencedBytes?: number;
+  /** The memory that the receiver copies from other VMs. Refused pages do not count. */
+  readonly sharedBytes?: number;
 }
 
-export interface PageSendCounters extends PageClasses, SharedDiskReadCounters {
+export interface PageSendCounters extends PageClasses, ReferenceCounters {
   /** The bytes of all non-zero pages before encoding. */
   readonly rawBytes: number;
   readonly wireBytes: number;
@@ -91,6 +93,8 @@ export interface PageReceiveOptions extends TransferIdentity {
   readonly isZeroCopy?: boolean;
   /** The region holds only zeros, so a zero page need not be written, which would allocate it. */
   readonly isEmpty?: boolean;
+  /** The NUMA nodes on which new pages should lie. By default, the kernel chooses by the agent's threads. */
+  readonly numaNodes?: readonly number[] | undefined;
   /** The key for page digests, which must equal the sender's. */
   readonly digestKey?: DigestKey;
 }

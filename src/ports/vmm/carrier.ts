@@ -2,17 +2,12 @@
 import type { DwcpError } from '../../util/errors.ts';
 import type { GuestWrites } from '../hypervisor/outgoing.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
-import type {
-  BulkLink,
-  PageClasses,
-  SharedDiskReadCounters,
-  TransferIdentity,
-} from '../transport.ts';
+import type { BulkLink, PageClasses, ReferenceCounters, TransferIdentity } from '../transport.ts';
 import type { RamRescan } from './ram.ts';
 
 export interface CarrierCounters {
   /** Page counts by encoding. Null when the stream passes through unparsed. */
-  readonly pages: (PageClasses & SharedDiskReadCounters & { readonly rawBytes: number }) | null;
+  readonly pages: (PageClasses & ReferenceCounters & { readonly rawBytes: number }) | null;
   /** How many bytes of an unparsed stream were compressed. Default 0. */
   readonly compressedBytes?: number;
   readonly wireBytes: number;
@@ -49,6 +44,8 @@ export interface CarrierOptions extends TransferIdentity {
   readonly ramBlocks?: readonly string[] | undefined;
   readonly rescan?: RamRescan | undefined;
   readonly windowBytes?: number;
+  /** QEMU will open this many multifd channels too, and connect by itself. Only for a carrier of pages. */
+  readonly channelCount?: number;
   /**
    * Called when QEMU has written its whole stream. Never called if the stream is forwarded
    * unparsed, because its end cannot be recognised then.

@@ -6,6 +6,7 @@
 
 import { z } from 'zod';
 import type { Parsed } from '../../util/input/json.ts';
+import { PAGE_SHARING_KEY_BYTES } from '../transport/page-sharing.ts';
 import { diskOfferSchema, secretSchema } from './disk-parameters.ts';
 
 /** Short printable ASCII, because a peer's text may be printed on an operator's terminal. */
@@ -31,6 +32,8 @@ export const endpointSchema = z.object({
   reason: lenient(reasonSchema),
   /** For deduplicating memory pages against disks that both hosts can read: the key for each file's block hashes. */
   keptDisks: lenient(z.record(z.string(), lenient(secretSchema))),
+  /** The key for hashing pages that other VMs have brought. Absent if the destination shares none. */
+  pageSharingKey: lenient(z.hex().length(2 * PAGE_SHARING_KEY_BYTES)),
   /** An offer for each copied disk. An empty list still says that the shared disks were checked. */
   disks: lenient(z.array(diskOfferSchema)),
   /** libvirt's migration cookie. */

@@ -2,7 +2,7 @@
 
 import type { Completion } from '../../util/errors.ts';
 import type { OutgoingOptions } from '../hypervisor.ts';
-import type { Digests, DirtyTracker, RamRegion } from '../memory.ts';
+import type { Digests, DirtyTracker, ProcessMemory, RamRegion } from '../memory.ts';
 import type { PageOperations } from '../memory-process.ts';
 
 /** The RAM of a destination QEMU, mapped into the agent. */
@@ -13,8 +13,12 @@ export interface DestinationRam {
    * Absent if loading the device state never writes to RAM.
    */
   readonly isTouchedByQemu?: (page: number) => boolean;
+  /** Where QEMU has the RAM, once it has started. */
+  readonly locateInQemu?: () => ProcessMemory;
   /** Nothing has written to it yet, although QEMU may have allocated it ahead. */
   readonly isUnwritten?: boolean;
+  /** As `PageReceiveOptions.numaNodes`. */
+  readonly numaNodes?: readonly number[];
   readonly region: RamRegion;
 }
 

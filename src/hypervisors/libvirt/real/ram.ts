@@ -16,6 +16,7 @@ import { attempt } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
 import { nativePageOperations } from '../../pages/operations.ts';
 import { linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
+import { numaNodesOf } from '../../process/numa.ts';
 import {
   localWriteTrackingHost,
   probeWriteTrackingProblem,
@@ -73,7 +74,13 @@ export function realDomainRam(
     map(pid) {
       const files = ramFiles(pid);
       const isTouchedByQemu = (page: number): boolean => isPageTouchedBy(pid, files, page);
-      return { ...destinationRam(files), isTouchedByQemu };
+      const locateInQemu = () => ({ pid, ranges: files });
+      return {
+        ...destinationRam(files),
+        isTouchedByQemu,
+        locateInQemu,
+        numaNodes: numaNodesOf(pid),
+      };
     },
     openDeviceStateCarrier,
     hasKsmMergedPages: (pid) => hasKsmMergedPages(pid, readTextOrEmpty),

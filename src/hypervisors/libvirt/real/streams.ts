@@ -1,4 +1,5 @@
 /** The real implementation of `DomainStreams`, on the QEMU driver's carrier and feeder. */
+import { availableParallelism } from 'node:os';
 import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
@@ -15,6 +16,8 @@ import { newStreamSocket } from './stream-socket.ts';
 export function realDomainStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
+    // Only root can give the socket to QEMU's user.
+    multifdCoreCount: process.geteuid?.() === 0 ? availableParallelism() : undefined,
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
     openByteCarrier,
     planVideoRescan: (vm, done) =>

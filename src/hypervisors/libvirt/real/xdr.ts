@@ -3,6 +3,7 @@ import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import { DwcpError } from '../../../util/errors.ts';
 
 const UUID_BYTES = 16;
+const TYPED_PARAM_INT = 1;
 const TYPED_PARAM_STRING = 7;
 /** Signed and unsigned integers of 64 bits, and doubles. */
 const EIGHT_BYTE_PARAM_TYPES = [3, 4, 5];
@@ -43,13 +44,13 @@ export function domain({ name, uuid }: DomainId): Buffer {
   return Buffer.concat([text(name), rawUuid(uuid), int(NO_DOMAIN_ID)]);
 }
 
-export function parameters(values: Readonly<Record<string, string>>): Buffer {
+export function parameters(values: Readonly<Record<string, string | number>>): Buffer {
   const pairs = Object.entries(values);
-  const encodedParameters = pairs.flatMap(([key, value]) => [
-    text(key),
-    int(TYPED_PARAM_STRING),
-    text(value),
-  ]);
+  const encodedParameters = pairs.flatMap(([key, value]) =>
+    typeof value === 'number'
+      ? [text(key), int(TYPED_PARAM_INT), int(value)]
+      : [text(key), int(TYPED_PARAM_STRING), text(value)],
+  );
   return Buffer.concat([int(pairs.length), ...encodedParameters]);
 }
 

@@ -173,6 +173,10 @@ export class QemuIncoming implements IncomingQemu {
     this.#end('arrivePaused', () => this.#qemu.guest.arrivePaused(done));
   }
 
+  lendPages(): void {
+    this.#transfers.lendPages();
+  }
+
   suspend(done: Completion<Guest>): void {
     this.#end('suspend', () => {
       const guest = this.#currentQemu?.guest;

@@ -64,6 +64,7 @@ export class IncomingTransfers {
     this.endpoint = {
       ...this.#buildMemoryOffer(dependencies),
       keptDisks: sharedDisksOffer.secrets,
+      pageSharingKey: incoming.link.pageSharing?.key,
     };
   }
 
@@ -132,6 +133,10 @@ export class IncomingTransfers {
     const { memoryBytes, pageBytes } = this.#options.description;
     if (firstPage + pageCount >= memoryBytes / pageBytes) this.#savedDigests = null;
     return savedDigests(firstPage, pageCount);
+  }
+
+  lendPages(): void {
+    this.#arrivingMemory?.lendPages();
   }
 
   close(): void {

@@ -163,6 +163,7 @@ export class RealDestinationSlot implements DestinationSlot {
     return {
       ...destinationRam(this.#currentQemu?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isPageTouchedBy(this.#qemu().pid, this.#qemu().files, page),
+      locateInQemu: () => ({ pid: this.#qemu().pid, ranges: this.#qemu().files }),
       isUnwritten: isFreshRam && qemuStartOnlyPreallocatesRam(this.#dependencies.parameters),
     };
   }

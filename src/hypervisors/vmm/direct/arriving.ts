@@ -56,7 +56,7 @@ export class ArrivingMemory {
     transferId: number = pagesTransferId(options.transferId),
   ) {
     const { link, epoch, digestKey, onFailure } = options;
-    const { region } = ram;
+    const { region, numaNodes } = ram;
     this.#ram = ram;
     this.#options = options;
     this.#digestKey = digestKey;
@@ -64,7 +64,7 @@ export class ArrivingMemory {
       this.wasRamUntouched = region.isEmpty;
       const transfer = { transferId, epoch, digestKey };
       this.#receiver = link.receivePages(
-        { ...transfer, region, isZeroCopy: true, isEmpty: this.wasRamUntouched },
+        { ...transfer, region, numaNodes, isZeroCopy: true, isEmpty: this.wasRamUntouched },
         (event) => {
           if (!this.#isClosed) onFailure(event.error);
         },
@@ -228,6 +228,13 @@ export class ArrivingMemory {
     return [
       perPageDigestRun(fillMissingDigests(expandDigests(receivedDigests), earlierAttemptDigests)),
     ];
+  }
+
+  /** Only once the VM has arrived: a page that is read through QEMU counts as touched by it. */
+  lendPages(): void {
+    const { link, transferId } = this.#options;
+    const memory = this.#ram.locateInQemu?.();
+    if (memory) link.pageSharing?.lend(pagesTransferId(transferId), memory);
   }
 
   close(): void {

@@ -219,6 +219,10 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#arrive('arrivePaused', done);
   }
 
+  lendPages(): void {
+    this.#dependencies.memory.lendPages?.();
+  }
+
   detach(): void {
     this.#pendingImageRecordWrite?.close();
     this.#runner.send({ type: 'detach' });

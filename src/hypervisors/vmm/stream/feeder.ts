@@ -24,6 +24,7 @@ import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { nativePageOperations } from '../../pages/operations.ts';
 import { RamReadBack } from '../../pages/read-back.ts';
+import { numaNodesOf } from '../../process/numa.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';
 
@@ -180,9 +181,10 @@ export class QemuFeeder implements MigrationStreamFeeder {
     const { link, transferId, epoch, digestKey, description } = this.#options.incoming;
     const ram = this.#qemuTarget.ram();
     if (ram === null) return;
-    const { region, blockBytes } = ram;
+    const { region, ranges } = ram;
+    const transfer = { transferId: pagesTransferId(transferId), epoch, digestKey };
     const receiver = link.receivePages(
-      { transferId: pagesTransferId(transferId), epoch, digestKey, region },
+      { ...transfer, region, numaNodes: numaNodesOf(this.#pid()) },
       ({ error }) => {
         const isRamWriteError = error.code === 'ERR_DWCP_STORAGE';
         this.#emit({
@@ -191,6 +193,8 @@ export class QemuFeeder implements MigrationStreamFeeder {
         });
       },
     );
+    link.pageSharing?.lend(transfer.transferId, { pid: this.#pid(), ranges });
+    const blockBytes = ranges.map(({ sizeBytes }) => sizeBytes);
     const firstRamPage = firstRamPageOf(description, blockBytes);
     this.#separatePages = { receiver, region, firstRamPage, readBack: null };
     if (this.#options.incoming.verify === 'off') return;

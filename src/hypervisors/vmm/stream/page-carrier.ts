@@ -3,6 +3,7 @@
  * writes them, and everything else goes in order on a byte stream. Native threads do both, so this
  * class only opens and closes them.
  */
+import { lchownSync } from 'node:fs';
 import {
   type NativeQemuSource,
   type NativeRegion,
@@ -27,6 +28,7 @@ import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { anonymousRamAddress } from '../digests/ram-digests.ts';
+import { effectiveIdsOf } from '../host/account.ts';
 
 /** Firmware and ACPI tables are smaller. They stay in the stream, where QEMU may resize them. */
 const SPLIT_RAM_BLOCK_BYTES_MIN = 16 * 2 ** 20;
@@ -53,7 +55,7 @@ export class PageCarrier implements MigrationStreamCarrier {
   #isClosed = false;
 
   constructor(options: CarrierOptions, qemu: SourceQemu, digestKey: DigestKey) {
-    const { link, transferId, epoch, listenPath, ramBlocks = [] } = options;
+    const { link, transferId, epoch, listenPath, ramBlocks = [], channelCount = 0 } = options;
     this.#options = options;
     this.#qemu = qemu;
     this.#digestKey = digestKey;
@@ -72,6 +74,7 @@ export class PageCarrier implements MigrationStreamCarrier {
           nonPageStreamPath,
           splitBlocks: { blockBytesMin, leadingRamBlocks: ramBlocks },
           rescan: options.rescan,
+          multifd: channelCount > 0 ? { channelCount, pid: qemu.pid } : undefined,
         },
         (event) => this.#onSourceEvent(event),
       );
@@ -79,6 +82,7 @@ export class PageCarrier implements MigrationStreamCarrier {
       this.#controlStream.close();
       throw error;
     }
+    if (channelCount > 0) this.#giveSocketToQemu();
   }
 
   get isParsed(): boolean {
@@ -93,7 +97,7 @@ export class PageCarrier implements MigrationStreamCarrier {
       pages,
       wireBytes: control.wireBytes + pages.wireBytes,
       ackedBytes: control.ackedBytes + pages.ackedBytes,
-      waitingBytes: pendingPages * PAGE_BYTES,
+      waitingBytes: pendingPages * PAGE_BYTES + this.#streamSplitter.channelBytes(),
     };
   }
 
@@ -131,6 +135,15 @@ export class PageCarrier implements MigrationStreamCarrier {
     this.#pageSender?.close();
     this.#watched?.watch.close();
     this.#watched?.ram.close();
+  }
+
+  #giveSocketToQemu(): void {
+    try {
+      lchownSync(this.#options.listenPath, effectiveIdsOf(this.#qemu.pid)?.uid ?? 0, -1);
+    } catch (error) {
+      this.close();
+      throw error;
+    }
   }
 
   #onSourceEvent(event: QemuSourceEvent): void {
@@ -184,7 +197,7 @@ export class PageCarrier implements MigrationStreamCarrier {
   async #openPrivateRam(): Promise<NativeRegion | null> {
     const { pid, memoryBytes, ramAddress } = this.#qemu;
     const address = ramAddress ?? (await anonymousRamAddress(pid, memoryBytes));
-    return address === null ? null : openProcessRam(pid, address, memoryBytes);
+    return address === null ? null : openProcessRam(pid, [{ address, sizeBytes: memoryBytes }]);
   }
 
   async #watchPrivateRam(): Promise<RegionWriteWatch> {
