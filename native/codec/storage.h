@@ -26,6 +26,8 @@ class StorageIndex {
   virtual void SetPageUs(double us) = 0;
   virtual bool is_complete() const = 0;
   virtual uint64_t read_bytes() const = 0;
+  // Those of them that were not zeros, which storage may deliver without sending them.
+  virtual uint64_t data_bytes() const = 0;
   // The processor time of all its threads so far.
   virtual uint64_t cpu_us() const = 0;
   // Makes a reference to a disk page that probably equals this page. Thread-safe.

@@ -195,15 +195,18 @@ uint64_t SharedIndex::ReadPages(Unread* unread, uint64_t first, uint64_t count, 
     count = unread->TakePages(std::min(kReadPages, end - first));
     if (count == 0) break;
     unread->image->Read(first, count, buffer);
+    uint64_t data_pages = 0;
     for (uint64_t i = 0; i < count; i++) {
       const uint8_t* bytes = &buffer[i * kPageBytes];
       if (IsZeroPage(bytes)) continue;
+      data_pages++;
       const PageCrc crc = CrcOfPage(bytes);
       unread->table->Record(first + i, crc);
       if (sample_ && sample_->Has(crc)) found++;
     }
     first += count;
     read_bytes_ += count * kPageBytes;
+    data_bytes_ += data_pages * kPageBytes;
     cpu_us_ += ThreadUs() - start_cpu_us;
   }
   return found;

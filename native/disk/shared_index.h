@@ -31,6 +31,7 @@ class SharedIndex final : public StorageIndex, public std::enable_shared_from_th
   void SetPageUs(double us) override { page_us_ = us; }
   bool is_complete() const override { return is_complete_; }
   uint64_t read_bytes() const override { return read_bytes_; }
+  uint64_t data_bytes() const override { return data_bytes_; }
   uint64_t cpu_us() const override { return cpu_us_; }
   bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const override;
   void Close() override;
@@ -52,7 +53,7 @@ class SharedIndex final : public StorageIndex, public std::enable_shared_from_th
   const uint64_t pages_max_;
   // Replaced as a whole, because encoding threads read it without `mutex_`.
   std::shared_ptr<const Tables> tables_ = std::make_shared<const Tables>();
-  std::atomic<uint64_t> read_bytes_{0}, cpu_us_{0};
+  std::atomic<uint64_t> read_bytes_{0}, data_bytes_{0}, cpu_us_{0};
   std::atomic<double> page_us_{0};
   std::atomic<bool> is_complete_{false};
   std::optional<MemorySample> sample_;  // fixed before the first read

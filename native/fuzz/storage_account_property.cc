@@ -1,11 +1,12 @@
-// Tests StorageAccount on simulated transfers, whose storage helps, hurts or does nothing. Built
-// with sanitizers by scripts/sanitize.mjs.
+// Tests StorageAccount and StoragePace on simulated transfers, whose storage helps, hurts or does
+// nothing. Built with sanitizers by scripts/sanitize.mjs.
 #include <cstdio>
 #include <initializer_list>
 #include <random>
 
 #include "core/check.h"
 #include "core/storage_account.h"
+#include "core/storage_pace.h"
 
 namespace {
 
@@ -67,9 +68,32 @@ void CheckBusyHost(double rate) {
   }
 }
 
+// `speed` gives the storage's rate at each tick of two seconds, as a multiple of the link's.
+template <typename Speed>
+bool IsGivenUp(uint64_t known_link_rate, Speed speed) {
+  constexpr double kLinkBytesPerTick = 125.0 * kTickUs;
+  dwcp::StoragePace pace;
+  for (int tick = 0; tick < 100 && !pace.is_too_slow(); tick++) {
+    pace.Read(static_cast<uint64_t>(speed(tick) * kLinkBytesPerTick), kTickUs, known_link_rate);
+  }
+  return pace.is_too_slow();
+}
+
+void CheckPace() {
+  constexpr uint64_t kRate = 125'000'000;
+  DWCP_CHECK(IsGivenUp(kRate, [](int tick) { return tick % 2 * 2.0; }),
+             "storage across the link is given up, although its reads end in bursts");
+  DWCP_CHECK(!IsGivenUp(kRate, [](int tick) { return tick < 20 ? 3 : 0.1; }),
+             "fast storage stays in use when its readers wait for a processor");
+  DWCP_CHECK(!IsGivenUp(kRate, [](int tick) { return tick < 70 ? 0.0 : 3; }),
+             "fast storage may take long to open");
+  DWCP_CHECK(!IsGivenUp(0, [](int) { return 0.5; }), "an unknown link proves nothing");
+}
+
 }  // namespace
 
 int main() {
+  CheckPace();
   for (const double rate : {12.0, 30.0, 120.0, 1200.0}) {
     for (const double kept : {0.0, 0.2, 0.5, 0.9}) {
       DWCP_CHECK(Transfer({rate, kept}).slowdown < 1.1, "useless storage costs under a tenth");

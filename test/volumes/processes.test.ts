@@ -90,7 +90,7 @@ test('a QEMU on storage that stays silent may write to any volume there, but to 
   const writersOf = (location: string): Promise<readonly Writer[]> => {
     const volume = { location, servers: [], isShared: true, isShareable: false };
     return toPromise((done) => {
-      runStepsWithoutClock(local.writersOf([volume], processes, [], 3_000_000), done);
+      runStepsWithoutClock(local.writersOf(local.lookUp([volume]), processes, [], 3_000_000), done);
       while (timers.length > 0)
         timers
           .sort((a, b) => a.atUs - b.atUs)

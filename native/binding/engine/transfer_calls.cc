@@ -153,7 +153,8 @@ Napi::Value EngineWrap::DigestTable(const Napi::CallbackInfo& info) {
 // `into`. Returns false if the transfer is closed.
 Napi::Value EngineWrap::TakeReceivedPages(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[1]).set();
-  Engine::Guard guard(engine_.get());
+  // A Guard would wait for every chunk that is being written, and hold up all others meanwhile.
+  Engine::Turn turn(engine_.get());
   auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
   if (receiver == nullptr) return Napi::Boolean::New(info.Env(), false);
   if (pages.page_count() != receiver->digests().size()) {

@@ -103,8 +103,8 @@ void PageSender::Tick(uint64_t now_us) {
   const bool has_pages = !failed_ && batches_.pending_pages() > 0;
   // A chunk with references may still wait for the wire, so the backlog alone would be too little.
   const bool are_encoders_late = encoding_ > 0 && !chooser().HasLead(encoded_bytes());
-  references_->Tick(
-      now_us, {has_pages, EncodesAhead(), are_encoders_late, core_.next() - 1, core_.cumulative()});
+  references_->Tick(now_us, {has_pages, EncodesAhead(), are_encoders_late, core_.next() - 1,
+                             core_.cumulative(), chooser().policy().wire_bytes_per_sec});
 }
 
 void PageSender::UsePolicy(const CodecPolicy& policy) {

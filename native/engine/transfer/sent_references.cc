@@ -35,13 +35,30 @@ void SentReferences::Tick(uint64_t now_us, const SenderState& sender) {
   if (sender.has_pages) {
     const uint64_t cpu_before_us = std::exchange(index_cpu_us_, Sum(&StorageIndex::cpu_us));
     account_.Indexed((index_cpu_us_ - cpu_before_us) / cores_);
-    account_.Elapsed(std::min(kTickUsMax, now_us - before_us), ActivitySinceTick(sender));
+    const uint64_t elapsed_us = std::min(kTickUsMax, now_us - before_us);
+    account_.Elapsed(elapsed_us, ActivitySinceTick(sender));
+    if (is_indexing()) GiveUpSlowStorage(elapsed_us, sender.link_bytes_per_sec);
     has_referenced_ = has_refusal_ = false;
   }
   is_allowed_ = sender.is_encoded && account_.allows();
   for (const auto& index : indexes_) {
     if (is_allowed_) index->SetPageUs(WholeBytes() / account_.wire_bytes_per_us());
     index->SetReading(is_allowed_ && sender.has_pages);
+  }
+}
+
+bool SentReferences::is_indexing() const {
+  const auto is_complete = [](const auto& index) { return index->is_complete(); };
+  return is_allowed_ && !std::all_of(indexes_.begin(), indexes_.end(), is_complete);
+}
+
+void SentReferences::GiveUpSlowStorage(uint64_t elapsed_us, uint64_t link_bytes_per_sec) {
+  const uint64_t bytes_before = std::exchange(index_data_bytes_, Sum(&StorageIndex::data_bytes));
+  pace_.Read(index_data_bytes_ - bytes_before, elapsed_us, link_bytes_per_sec);
+  if (!pace_.is_too_slow()) return;
+  // A copied disk has its whole index from the start, and the destination reads it locally.
+  for (const auto& index : indexes_) {
+    if (!index->is_complete()) index->Close();
   }
 }
 
@@ -53,10 +70,7 @@ uint64_t SentReferences::Sum(uint64_t (StorageIndex::*counter)() const) const {
 
 StorageAccount::Activity SentReferences::ActivitySinceTick(const SenderState& sender) {
   using Activity = StorageAccount::Activity;
-  const auto is_complete = [](const auto& index) { return index->is_complete(); };
-  const bool was_indexing =
-      is_allowed_ && !std::all_of(indexes_.begin(), indexes_.end(), is_complete);
-  const bool used_storage = was_indexing || has_referenced_ || has_refusal_ || waiting_pages_ > 0;
+  const bool used_storage = is_indexing() || has_referenced_ || has_refusal_ || waiting_pages_ > 0;
   if (used_storage) last_seq_with_storage_ = sender.last_seq;
   // Acknowledgements can lag by a second, and then come at once. If such a burst counted for the
   // link alone, the link would look faster and storage costlier, and references would stay off.

@@ -11,6 +11,7 @@
 #include "codec/storage.h"
 #include "core/refusal_log.h"
 #include "core/storage_account.h"
+#include "core/storage_pace.h"
 #include "engine/transfer/staging.h"
 #include "memory/page_set.h"
 #include "memory/parallel.h"
@@ -63,6 +64,7 @@ class SentReferences {
     bool is_encoded;         // the link encodes them
     bool are_encoders_late;  // they are at work, and little of their output is unacknowledged
     uint64_t last_seq, acked_seq;
+    uint64_t link_bytes_per_sec;  // 0 if unknown
   };
   void Tick(uint64_t now_us, const SenderState& sender);
   // References end with the first round, when a page is queued again: pages that were written since
@@ -87,6 +89,8 @@ class SentReferences {
   // The upper bound leaves room below the limit at which the sender would stop altogether.
   static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kRefusablePagesMax * 3 / 4;
   StorageAccount::Activity ActivitySinceTick(const SenderState& sender);
+  bool is_indexing() const;
+  void GiveUpSlowStorage(uint64_t elapsed_us, uint64_t link_bytes_per_sec);
   uint64_t Sum(uint64_t (StorageIndex::*counter)() const) const;
   // Makes no more references, and frees the indexes.
   void End();
@@ -99,9 +103,10 @@ class SentReferences {
   // whose other cores belong to the VMs.
   const uint64_t cores_ = std::min<uint64_t>(2, UsableCores());
   StorageAccount account_;
+  StoragePace pace_;
   PageSet queued_, referenced_, shared_;
   uint64_t shared_pages_ = 0;
-  uint64_t ticked_us_ = 0, index_cpu_us_ = 0;
+  uint64_t ticked_us_ = 0, index_cpu_us_ = 0, index_data_bytes_ = 0;
   uint64_t acked_seq_ = 0;              // at the last tick
   uint64_t last_seq_with_storage_ = 0;  // the newest chunk when storage was last in use
   // How many references may wait. Refusals shrink it to what the storage reads before the timeout.

@@ -9,7 +9,7 @@ import type { PageReceiver } from '../../ports/transport.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 
-const READ_INTERVAL_MS = 10;
+const READ_INTERVAL_MS = 20;
 /** Otherwise a VM that keeps a fast link busy for long would never have its quiet pages read again. */
 const SWEPT_SHARE_MIN = 0.25;
 

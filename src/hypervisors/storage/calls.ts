@@ -218,9 +218,14 @@ function takeAnswer(request: StorageRequest, native: NativeStorageCall): Storage
   throw Object.assign(error, { code, errno: -result, syscall, path });
 }
 
+/** Node builds this map anew at every call, and a missing file is a common answer. */
+const SYSTEM_ERRORS = getSystemErrorMap();
+
 function describeErrno(errno: number): readonly [code: string, meaning: string] {
+  const known = SYSTEM_ERRORS.get(-errno);
+  if (known !== undefined) return known;
   const name = Object.entries(constants.errno).find(([, number]) => number === errno)?.[0];
-  return getSystemErrorMap().get(-errno) ?? [name ?? `errno ${errno}`, 'the storage failed'];
+  return [name ?? `errno ${errno}`, 'the storage failed'];
 }
 
 /** What hangs together with `place`: its mount, but not all devices or the whole root file system. */

@@ -18,7 +18,7 @@ import {
 } from '../../../protocols/vms/writers/processes.ts';
 import { isSameVolume } from '../../../protocols/vms/writers/same-volume.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { call, type Steps, tryCall, waitAtMost } from '../../../util/steps.ts';
+import { call, runSteps, type Steps, startCall, tryCall, waitAtMost } from '../../../util/steps.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
 
 export interface LocalWritersDependencies extends Pick<KnowledgeDependencies, 'view' | 'ports'> {
@@ -30,6 +30,14 @@ export interface LocalWritersDependencies extends Pick<KnowledgeDependencies, 'v
 export interface LocalProcess extends HostProcess {
   readonly vm: string | undefined;
   readonly domain: ActiveDomain | undefined;
+}
+
+/** The lookups of some volumes' paths, which run while the caller does something else. */
+export interface VolumeLookups {
+  readonly volumes: readonly WrittenVolume[];
+  /** One whose storage fails, or hangs until `deadlineUs`, stays as it is. Call it once. */
+  resolved(deadlineUs: number): Steps<readonly WrittenVolume[]>;
+  isUnresolved(volume: WrittenVolume): boolean;
 }
 
 /** The least time that a lookup gets. */
@@ -70,13 +78,14 @@ export class LocalWriters {
    * A volume whose storage has not answered by `deadlineUs` makes writers uncertain.
    */
   *writersOf(
-    wanted: readonly WrittenVolume[],
+    lookups: VolumeLookups,
     processes: readonly LocalProcess[],
     startingVms: readonly Writer[],
     deadlineUs: number,
   ): Steps<readonly Writer[]> {
-    const unresolved = new Set<string>();
-    const resolved = yield* this.resolve(wanted, deadlineUs, (path) => unresolved.add(path));
+    const wanted = lookups.volumes;
+    const resolved = yield* lookups.resolved(deadlineUs);
+    const unresolved = wanted.filter(lookups.isUnresolved);
     const matching = (volumes: readonly WrittenVolume[]): readonly WrittenVolume[] =>
       volumes.flatMap((volume) => {
         const asked = resolved.find((each) => isSameVolume(each, volume, true));
@@ -89,13 +98,12 @@ export class LocalWriters {
     const writers = [...startingVms, ...(yield* this.describe(suspects))]
       .map((writer) => ({ ...writer, volumes: matching(writer.volumes) }))
       .filter(({ volumes }) => volumes.length > 0);
-    const volumes = wanted.filter(({ location }) => unresolved.has(location));
     const hidden = processes.filter(
-      (each) => volumes.length && !each.vm && hasUnresolvedFile(each),
+      (each) => unresolved.length && !each.vm && hasUnresolvedFile(each),
     );
     return [
       ...writers,
-      ...hidden.map((each) => ({ ...writerOf(each, volumes), isUncertain: true })),
+      ...hidden.map((each) => ({ ...writerOf(each, unresolved), isUncertain: true })),
     ];
   }
 
@@ -108,24 +116,30 @@ export class LocalWriters {
   }
 
   /** The volumes as their paths lead to them here. One whose storage fails or hangs stays as it is. */
-  *resolve(
-    volumes: readonly WrittenVolume[],
-    deadlineUs: number = this.#dependencies.clock.nowUs() + RESOLVE_TIMEOUT_US,
-    onUnresolved: (path: string) => void = () => {},
-  ): Steps<readonly WrittenVolume[]> {
+  resolve(volumes: readonly WrittenVolume[]): Steps<readonly WrittenVolume[]> {
+    return this.lookUp(volumes).resolved(this.#dependencies.clock.nowUs());
+  }
+
+  lookUp(volumes: readonly WrittenVolume[]): VolumeLookups {
     const { clock, processes } = this.#dependencies;
     const paths = new Set(volumes.flatMap(({ location }) => (location[0] === '/' ? location : [])));
-    if (paths.size === 0) return volumes;
     const found = new Map<string, ResolvedPath>();
     const resolve = (path: string, done: Completion<void>): void =>
       processes.resolve(path, (outcome) => {
         if (outcome.ok) found.set(path, outcome.value);
         done(succeeded(undefined));
       });
-    const timeoutUs = Math.max(RESOLVE_TIMEOUT_US, deadlineUs - clock.nowUs());
-    yield* waitAtMost(clock, timeoutUs, (done) => forAllDisks([...paths], resolve, done));
-    for (const path of paths) if (!found.has(path)) onUnresolved(path);
-    return volumes.map((volume) => ({ ...volume, ...found.get(volume.location) }));
+    const answers = startCall<void>((done) => forAllDisks([...paths], resolve, done));
+    return {
+      volumes,
+      isUnresolved: ({ location }) => paths.has(location) && !found.has(location),
+      *resolved(deadlineUs) {
+        if (paths.size === 0) return volumes;
+        const timeoutUs = Math.max(RESOLVE_TIMEOUT_US, deadlineUs - clock.nowUs());
+        yield* waitAtMost(clock, timeoutUs, (done) => runSteps(clock, answers, done));
+        return volumes.map((volume) => ({ ...volume, ...found.get(volume.location) }));
+      },
+    };
   }
 
   #disksOf({ vm, domain, qemuArgs: args }: LocalProcess): readonly WrittenVolume[] {

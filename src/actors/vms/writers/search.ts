@@ -167,6 +167,8 @@ export class WriterFinder {
       .filter((search) => search.vm !== vm)
       .map((search) => ({ vm: search.vm, volumes: search.volumes }));
     const wasMigrating = knowledge.isMigrating(vm);
+    // On a busy host these would queue behind the lookups of every process's files, and time out.
+    const lookups = local.lookUp(volumes);
     const found = yield* local.processes('all');
     // The pid of a migration's destination is known only to its driver.
     const mayBeArriving = ({ vm: owner, domain, qemuArgs }: LocalProcess): boolean =>
@@ -174,7 +176,7 @@ export class WriterFinder {
     const processes = found.map((each) =>
       isOwn(each) || mayBeArriving(each) ? { ...each, vm } : each,
     );
-    return yield* local.writersOf(volumes, processes, starting, deadlineUs);
+    return yield* local.writersOf(lookups, processes, starting, deadlineUs);
   }
 
   #forgetEndedStarts(): void {

@@ -131,11 +131,12 @@ export function privateRamMapping(
   smaps: string,
   sizeBytes: number,
 ): { readonly address: bigint; readonly isAnonymous: boolean } | null {
-  const mappings = smaps.matchAll(/^(\w+)-(\w+) rw-p \w+ \S+ (\d+).*?^VmFlags:(.*?)$/gms);
-  const [found = null, other] = [...mappings].flatMap(([, from, to, inode, flags = '']) => {
+  const headers = smaps.matchAll(/^(\w+)-(\w+) rw-p \w+ \S+ (\d+)/gm);
+  const [found = null, other] = [...headers].flatMap(({ 1: from, 2: to, 3: inode, index }) => {
     const address = BigInt(`0x${from}`);
-    const isRam = BigInt(`0x${to}`) - address === BigInt(sizeBytes) && flags.includes(' dc');
-    return isRam ? [{ address, isAnonymous: inode === '0' }] : [];
+    if (BigInt(`0x${to}`) - address !== BigInt(sizeBytes)) return [];
+    const flags = /^VmFlags:.*$/m.exec(smaps.slice(index))?.[0] ?? '';
+    return flags.includes(' dc') ? [{ address, isAnonymous: inode === '0' }] : [];
   });
   return other === undefined ? found : null;
 }

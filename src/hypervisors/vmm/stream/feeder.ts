@@ -37,7 +37,7 @@ const LAST_PAGES_POLL_MS = 1;
  * QEMU may pause the VM at any moment, so the RAM is read again while pages arrive. With the new
  * pages that makes 400 MiB a second, which takes a small share of a core.
  */
-const READ_PAGES_PER_TURN = 1024;
+const READ_PAGES_PER_TURN = 2048;
 /** So little RAM is read in full during the pause, which takes under 20 ms. */
 const READ_IN_PAUSE_BYTES_MAX = 128 * 2 ** 20;
 
