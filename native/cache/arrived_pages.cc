@@ -57,14 +57,16 @@ ArrivedPages::Entry* ArrivedPages::ChooseEntry(Bucket* bucket, uint32_t tag, uin
   return replaced;
 }
 
-// The latest VM replaces an earlier one, because it has had the least time to change the page.
-void ArrivedPages::Record(uint32_t vm, const std::vector<PageWithCrc>& pages) {
+// A VM that has supplied a page keeps its entry, because the VM that got it may never arrive.
+void ArrivedPages::Record(uint32_t vm, const std::vector<PageWithCrc>& pages,
+                          const PageSet& copied) {
   for (const PageWithCrc& each : pages) __builtin_prefetch(&buckets_[BucketOf(each.crc)]);
   for (const auto [page, crc] : pages) {
     const uint32_t tag = TagOf(crc);
     Entry* old = ChooseEntry(&buckets_[BucketOf(crc)], tag, page);
     const bool is_common = old->tag == tag && (old->is_common || old->vm != vm);
-    Entry entry{tag, vm, is_common, page};
+    Entry entry = old->tag == tag && copied.Has(page) ? Entry{tag, old->vm, true, old->page}
+                                                      : Entry{tag, vm, is_common, page};
     __atomic_store(old, &entry, __ATOMIC_RELAXED);
   }
 }

@@ -15,6 +15,7 @@
 
 #include "cache/content_key.h"
 #include "codec/content.h"
+#include "memory/page_set.h"
 #include "memory/page_table.h"
 #include "memory/region.h"
 
@@ -32,8 +33,8 @@ class ArrivedPages {
   // Gives the VM of this transfer a number, which may be that of the oldest VM.
   void AddVm(uint64_t transfer_id);
   std::optional<uint32_t> FindVm(uint64_t transfer_id) const;
-  // Call it once the destination has acknowledged these pages.
-  void Record(uint32_t vm, const std::vector<PageWithCrc>& pages);
+  // Call it once the destination has acknowledged these pages. It took `copied` from other VMs.
+  void Record(uint32_t vm, const std::vector<PageWithCrc>& pages, const PageSet& copied);
   // Makes a reference if another VM than `vm` has probably brought this page.
   bool Name(uint32_t vm, const uint8_t* bytes, PageCrc crc, ContentHash* name) const;
 

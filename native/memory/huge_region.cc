@@ -3,15 +3,15 @@
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <system_error>
 
 #include "memory/tracking/descriptor.h"
+
+#include "memory/seccomp.h"
 
 namespace dwcp {
 namespace {
@@ -34,24 +34,12 @@ int Reserve(int fd, uint64_t size_bytes) {
 
 int OpenTmpfs() { return static_cast<int>(syscall(SYS_fsopen, "tmpfs", FSOPEN_CLOEXEC)); }
 
-// A seccomp filter, such as systemd's SystemCallFilter, may kill a process for a call that mounts.
-// So a child tries first.
 bool SurvivesMounting() {
-  if (prctl(PR_GET_SECCOMP) == 0) return true;
-  const pid_t child = fork();
-  if (child < 0) Refused(errno, "fork");
-  if (child == 0) {
-    prctl(PR_SET_DUMPABLE, 0);
+  return SurvivesCalls([] {
     OpenTmpfs();
     syscall(SYS_fsconfig, -1, 0, nullptr, nullptr, 0);
     syscall(SYS_fsmount, -1, 0, 0);
-    _exit(0);
-  }
-  int status = 0;
-  while (waitpid(child, &status, 0) < 0) {
-    if (errno != EINTR) Refused(errno, "waitpid");
-  }
-  return WIFEXITED(status);
+  });
 }
 
 // Returns a descriptor of the root of a new tmpfs, or -1 with errno.

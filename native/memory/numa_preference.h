@@ -7,6 +7,8 @@
 
 #include <cstdint>
 
+#include "memory/seccomp.h"
+
 namespace dwcp {
 
 // Applies to this thread, while it exists. Before Linux 5.15 only a single node can be preferred.
@@ -14,7 +16,7 @@ class NumaPreference {
  public:
   // `nodes` has a bit for each node. With 0, the policy stays as it is.
   explicit NumaPreference(uint64_t nodes) {
-    if (nodes == 0) return;
+    if (nodes == 0 || !MaySetPolicy()) return;
     if (syscall(SYS_get_mempolicy, &former_mode_, former_nodes_, kNodesMax, nullptr, 0) != 0)
       return;
     const int mode = (nodes & (nodes - 1)) == 0 ? MPOL_PREFERRED : kPreferredMany;
@@ -30,6 +32,18 @@ class NumaPreference {
  private:
   static constexpr int kPreferredMany = 5;  // older headers lack MPOL_PREFERRED_MANY
   static constexpr uint64_t kNodesMax = 1024;
+
+  static bool MaySetPolicy() {
+    try {
+      static const bool survives = SurvivesCalls([] {
+        syscall(SYS_get_mempolicy, nullptr, nullptr, 0, nullptr, 0);
+        syscall(SYS_set_mempolicy, MPOL_DEFAULT, nullptr, 0);
+      });
+      return survives;
+    } catch (const std::system_error&) {
+      return false;
+    }
+  }
 
   bool is_set_ = false;
   int former_mode_ = MPOL_DEFAULT;

@@ -112,6 +112,7 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
   if (qemu_.open()) {
     short events = MayRead() && !lets_qemu_write_ && !awaits_channels() ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0) events |= POLLOUT;
+    if (channels_ && !channels_->is_shut_down()) events |= POLLRDHUP;
     // Skip the socket if no event is wanted: poll always reports a hang-up, so the thread would
     // spin.
     if (events != 0) wanted->push_back({qemu_.fd(), events, 0});
@@ -144,6 +145,11 @@ void Source::Turn(const std::vector<pollfd>& ready) {
     // QEMU is gone. Close the socket, or its unsent bytes would keep poll returning for ever.
     qemu_ended_ = true;
     qemu_.Close();
+  }
+  if (channels_ && has_connected_ && !channels_->is_shut_down()) {
+    // A cancel shuts only the main stream down, and then waits for its writes to the channels.
+    if (!qemu_.open() || (EventsOf(ready, qemu_.fd()) & ~(POLLIN | POLLOUT)) != 0)
+      channels_->ShutDown();
   }
   if (!MayRead()) return;
   if (rescan_.is_running()) return ContinueRescan();

@@ -33,6 +33,13 @@ test('a page that its first VM has changed since is sent in full', async (t) => 
   assert.equal((await link.migrate([COMMON])).counters.sharedBytes, 2 * MIB);
 });
 
+test('a VM that never arrives does not hide the VM that supplied its pages', async (t) => {
+  const link = await Link.open(t);
+  await link.migrate([COMMON]);
+  await link.migrate([COMMON], { lends: false });
+  assert.equal((await link.migrate([COMMON])).counters.sharedBytes, 2 * MIB);
+});
+
 test('pages are sent in full if their first VM is unreadable or not lent, or the key is wrong', async (t) => {
   const link = await Link.open(t);
   ftruncateSync((await link.migrate([COMMON])).memory.fd, 0);

@@ -83,10 +83,10 @@ StorageAccount::Activity SentReferences::ActivitySinceTick(const SenderState& se
 
 void SentReferences::Queued(const PageSet& pages) {
   if (has_ended_) return;
-  for (uint64_t page = pages.Next(0); page < pages.page_count(); page = pages.Next(page + 1)) {
-    if (queued_.Has(page)) return End();
-    queued_.Add(page);
-  }
+  pages.ForEachRun(0, pages.page_count(), [this](uint64_t first, uint64_t count) {
+    if (queued_.NextIn(first, first + count) < first + count) End();
+    queued_.AddRange(first, count);
+  });
 }
 
 void SentReferences::End() {
@@ -114,7 +114,7 @@ void SentReferences::Built(const ChunkReferences& chunk, const EncodedPages& bui
 }
 
 void SentReferences::Released(const Buffer& buffer) {
-  if (vm_.arrived != nullptr) vm_.arrived->Record(vm_.number, buffer.offered_pages);
+  if (vm_.arrived != nullptr) vm_.arrived->Record(vm_.number, buffer.offered_pages, shared_);
   account_.Acknowledged(buffer.wire_bytes());
   if (buffer.stored_pages == 0) return;
   has_referenced_ = true;

@@ -37,10 +37,12 @@ MultifdChannel::~MultifdChannel() {
     is_stopping_ = true;
   }
   has_room_.notify_one();
-  shutdown(socket_, SHUT_RDWR);
+  ShutDown();
   thread_.join();
   close(socket_);
 }
+
+void MultifdChannel::ShutDown() { shutdown(socket_, SHUT_RDWR); }
 
 std::optional<Piece> MultifdChannel::Take() {
   std::lock_guard<std::mutex> lock(mutex_);
@@ -91,7 +93,11 @@ bool MultifdChannel::ReadHeader(size_t bytes, TokenKind expected) {
 bool MultifdChannel::ReadPages() {
   std::optional<PacketPlan> plan = PlanPacket(token_, [this] { return TakeBuffer(); });
   if (!plan) return Fail("a multifd channel carries compressed pages");
-  if (!Read(plan->payload)) return false;
+  if (!Read(plan->payload)) {
+    // The page queue may still point into a buffer that it has handed back.
+    for (Piece& piece : plan->pieces) Reuse(std::move(piece.buffer));
+    return false;
+  }
   std::unique_lock<std::mutex> lock(mutex_);
   for (Piece& piece : plan->pieces) pieces_.push_back(std::move(piece));
   const bool wakes = std::exchange(is_awaited_, false);

@@ -20,6 +20,8 @@ class MultifdChannel final : private TokenSink {
   MultifdChannel(int socket, std::function<void()> wake);
   ~MultifdChannel() override;
 
+  // QEMU's writes fail from now on. What it has written can still be taken.
+  void ShutDown();
   std::optional<Piece> Take();
   // Returns the buffer of a piece, or one that has replaced it.
   void Reuse(PageQueue::Buffer buffer);

@@ -25,6 +25,12 @@ class MultifdChannels {
     channels_.push_back(std::move(channel));
   }
 
+  bool is_shut_down() const { return is_shut_down_; }
+  void ShutDown() {
+    is_shut_down_ = true;
+    for (const auto& channel : channels_) channel->ShutDown();
+  }
+
   // Gives the merger the pieces that have come, and returns whether it can step.
   bool Collect() {
     for (size_t index = 0; index < channels_.size(); index++) {
@@ -57,6 +63,7 @@ class MultifdChannels {
  private:
   const size_t count_;
   MultifdMerger merger_;
+  bool is_shut_down_ = false;
   std::mutex mutex_;  // held to change `channels_`, and by other threads to read it
   std::vector<std::unique_ptr<MultifdChannel>> channels_;
 };

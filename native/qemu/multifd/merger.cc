@@ -70,6 +70,11 @@ bool MultifdMerger::CanStep() const {
 
 MultifdMerger::Passed MultifdMerger::Step() {
   if (phase_ == Phase::kEnding && syncs_ >= flushes_) {
+    const auto has_pages = [](const auto& head) { return head && !head->is_sync(); };
+    if (std::any_of(heads_.begin(), heads_.end(), has_pages)) {
+      Fail("a multifd channel has pages after the last sync");
+      return {};
+    }
     phase_ = Phase::kEnded;
     held_.PassTo(sink_);
     return {};

@@ -37,6 +37,8 @@ export class Domain implements DomainQemu {
   readonly process: HostProcess;
   /** Null outside a migration, and for a job that an earlier agent began. */
   job: MigrationJob | null = null;
+  /** A migration with multifd channels has begun. If another follows, that one did not succeed. */
+  hasTriedChannels = false;
   /** Set by the domain's guest. */
   latch: Pick<Parking, 'isLatched' | 'isSaving' | 'admits'> | null = null;
   onThresholdExceeded: (event: ExceededThreshold) => void = () => {};

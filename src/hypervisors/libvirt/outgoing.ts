@@ -390,9 +390,11 @@ function* countChannels(
   facts: Omit<MultifdFacts, 'version' | 'coreCount'>,
 ): Steps<number> {
   const coreCount = domain.host.streams.multifdCoreCount;
-  if (coreCount === undefined) return 0;
+  if (coreCount === undefined || domain.hasTriedChannels) return 0;
   const version = yield* call((done) => domain.execute('query-version', {}, done));
-  return chooseChannelCount({ ...facts, version, coreCount });
+  const count = chooseChannelCount({ ...facts, version, coreCount });
+  domain.hasTriedChannels = count > 0;
+  return count;
 }
 
 function performPhaseOf({ socket, cookie, channelCount }: MigrationResources): MigrationPhaseInput {

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { chooseChannelCount, type MultifdFacts } from '../../../src/protocols/libvirt/multifd.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
-import { migrateOverChannels } from './channels.ts';
+import { cancelOverStalledLink, migrateOverChannels } from './channels.ts';
 
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
@@ -18,6 +18,8 @@ test('zero pages beside the channels fail the migration, because their order is 
     migrateOverChannels(t, qemu, { parameters: { 'zero-page-detection': 'legacy' } }),
     /a page came beside the multifd channels/,
   ));
+
+test('a cancel ends a migration whose channels are full', (t) => cancelOverStalledLink(t, qemu));
 
 test('a stock domain gets more channels on a larger host, and none in case of doubt', () => {
   const domain = (inside = '', arch = 'x86_64') =>

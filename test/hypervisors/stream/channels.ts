@@ -23,17 +23,55 @@ interface Options {
   /** Beside the guest's memory, QEMU then also sends a section that is not the RAM's. */
   readonly hasBitmap?: boolean;
   readonly parameters?: Readonly<Record<string, unknown>>;
+  readonly bytesPerSec?: number;
+  readonly noiseBytes?: number;
 }
 
 /** Resolves once both QEMUs have the same memory. Rejects with the first failure of either end. */
 export async function migrateOverChannels(
   t: TestContext,
   binary: QemuBinary,
-  { hasBitmap = false, parameters = {} }: Options = {},
+  options: Options = {},
 ): Promise<void> {
+  const { source, destination, failures } = await beginMigration(t, binary, options);
+  await until(async () => {
+    if (failures.length > 0) return true;
+    return (await queryMigration(source.qmp)).status === 'completed';
+  }, 'the migration completes');
+  assert.deepEqual(failures, []);
+
+  const [sent, arrived] = await Promise.all([source.readMemory(), destination.readMemory()]);
+  assert.ok(sent.equals(arrived), 'both QEMUs have the same RAM and firmware');
+  const nodes = await destination.qmp.ask('query-named-block-nodes');
+  assert.equal(JSON.stringify(nodes).includes('daily'), options.hasBitmap ?? false);
+}
+
+/** Cancels as `virsh domjobabort` does, while the link takes no more and the channels are full. */
+export async function cancelOverStalledLink(t: TestContext, binary: QemuBinary): Promise<void> {
+  const { source } = await beginMigration(t, binary, { bytesPerSec: 1000, noiseBytes: 40 * MIB });
+  let [sentBytes, equalPolls] = [0, 0];
+  await until(async () => {
+    const { ram } = await queryMigration(source.qmp);
+    equalPolls = ram?.transferred === sentBytes && sentBytes > MIB ? equalPolls + 1 : 0;
+    sentBytes = ram?.transferred ?? 0;
+    return equalPolls > 10;
+  }, 'QEMU can write no more');
+  await source.qmp.ask('migrate_cancel');
+  await until(
+    async () => (await queryMigration(source.qmp)).status === 'cancelled',
+    'QEMU ends its migration',
+  );
+}
+
+function queryMigration(qmp: Qmp) {
+  return qmp.ask<{ status: string; ram?: { transferred: number } }>('query-migrate');
+}
+
+async function beginMigration(t: TestContext, binary: QemuBinary, options: Options) {
+  const { hasBitmap = false, parameters = {}, bytesPerSec = 0, noiseBytes = 16 * MIB } = options;
   const base = socketPath(t);
   execFileSync('node', ['scripts/guests/counter.mjs', `${base}.bios`]);
-  writeFileSync(`${base}.noise`, noiseWithHoles(16 * MIB));
+  writeFileSync(`${base}.noise`, noiseWithHoles(noiseBytes));
   const loader = ['-device', `loader,file=${base}.noise,addr=0x1000000,force-raw=on`];
   const [source, destination] = await Promise.all([
     startQemu(t, binary, base, 'a', loader),
@@ -42,22 +80,14 @@ export async function migrateOverChannels(
   if (hasBitmap) await source.qmp.ask('block-dirty-bitmap-add', { node: 'disk', name: 'daily' });
   await enable(destination.qmp, ['return-path', 'dirty-bitmaps']);
   await destination.qmp.ask('migrate-incoming', { uri: `unix:${base}.in` });
-  const failures = await openEnds(t, base, source.pid, destination.pid);
+  const { link, failures } = await openEnds(t, base, source.pid, destination.pid);
+  link.setMaxBandwidth(bytesPerSec);
 
   await enable(source.qmp, ['return-path', 'dirty-bitmaps', 'multifd']);
   const settings = { 'multifd-channels': CHANNEL_COUNT, 'max-bandwidth': 0, ...parameters };
   await source.qmp.ask('migrate-set-parameters', settings);
   await source.qmp.ask('migrate', { uri: `unix:${base}.out` });
-  await until(async () => {
-    if (failures.length > 0) return true;
-    return (await source.qmp.ask<{ status: string }>('query-migrate')).status === 'completed';
-  }, 'the migration completes');
-  assert.deepEqual(failures, []);
-
-  const [sent, arrived] = await Promise.all([source.readMemory(), destination.readMemory()]);
-  assert.ok(sent.equals(arrived), 'both QEMUs have the same RAM and firmware');
-  const nodes = await destination.qmp.ask('query-named-block-nodes');
-  assert.equal(JSON.stringify(nodes).includes('daily'), hasBitmap);
+  return { source, destination, failures };
 }
 
 /** QEMU sorts the zero pages of a packet out, which shuffles the others. */
@@ -102,7 +132,7 @@ async function enable(qmp: Qmp, names: readonly string[]): Promise<void> {
   await qmp.ask('migrate-set-capabilities', { capabilities });
 }
 
-/** Returns a list that gets their failures. */
+/** Returns the source's link, and a list that gets the failures of both ends. */
 async function openEnds(t: TestContext, base: string, sourcePid: number, destinationPid: number) {
   const failures: string[] = [];
   const pair = await pairUp({ streams: 2 });
@@ -136,5 +166,5 @@ async function openEnds(t: TestContext, base: string, sourcePid: number, destina
   t.after(() => {
     for (const each of [carrier, feeder, pair]) each.close();
   });
-  return failures;
+  return { link: pair.source, failures };
 }

@@ -130,9 +130,10 @@ export class PageCarrier implements MigrationStreamCarrier {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    // First, because the pages that it sends lie in the splitter's buffers.
+    this.#pageSender?.close();
     this.#streamSplitter.close();
     this.#controlStream.close();
-    this.#pageSender?.close();
     this.#watched?.watch.close();
     this.#watched?.ram.close();
   }
