@@ -37,6 +37,7 @@ import {
   wrongVolumeError,
 } from '../../protocols/vms/boot-volumes.ts';
 import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
+import { isDeletedSpec } from '../../protocols/vms/domains/mirror.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import {
   compareVolumeIdentity,
@@ -464,7 +465,8 @@ export class VolumeRegistry {
   /** Also true for a domain that libvirt has dropped, whose definition the log still keeps. */
   isDeleted(vm: string): boolean {
     const spec = this.#definitions.get(vm)?.spec;
-    return spec?.kind === 'libvirt' ? spec.isDeleted === true : !this.vmExists(vm);
+    if (spec?.kind !== 'libvirt') return !this.vmExists(vm);
+    return isDeletedSpec(spec, this.#dependencies.applied.machine.histories.get(vm));
   }
 
   vmExists(vm: string): boolean {

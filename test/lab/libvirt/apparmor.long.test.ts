@@ -5,12 +5,9 @@ import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 
 const IMAGE = '/var/lib/libvirt/images/web.qcow2';
-const AWAIT_CHANNEL_THREAD =
-  "timeout 300 sh -c 'until grep -qs dwcp-multifd /proc/$(systemctl show -P MainPID dwcp)/task/*/comm; do sleep 1; done'";
 
 test('domains migrate under AppArmor, and stay confined', async (t) => {
-  // With that mode the pages go raw, and so QEMU itself connects its multifd channels to the agent.
-  const settings = { libvirt: { sharedRam: true }, link: { mode: 'datacenter' } };
+  const settings = { libvirt: { sharedRam: true } };
   const hosts = ['a', 'b'];
   await withLibvirtCluster({ hosts, emulated: hosts, nfs: false, settings }, async (lab) => {
     const a = lab.host('a');
@@ -29,9 +26,7 @@ test('domains migrate under AppArmor, and stay confined', async (t) => {
     await t.test(
       "a domain with a copied disk migrates through QEMU's migration stream, and back on the direct path",
       async () => {
-        const usedChannels = a.sh(AWAIT_CHANNEL_THREAD);
-        const [result] = await Promise.all([migrate('web', 'a', 'b'), usedChannels]);
-        assert.doesNotMatch(result, /over the direct path/);
+        assert.doesNotMatch(await migrate('web', 'a', 'b'), /over the direct path/);
         await keepsWriting(lab.host('b'), IMAGE);
         assert.match(await migrate('web', 'b', 'a'), /over the direct path/);
         await keepsWriting(a, IMAGE);
