@@ -7,6 +7,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { circumstances, resultsPage, row } from './bench-page.mjs';
+import { projectionSection } from './bench-projection.mjs';
 
 const checkout = dirname(dirname(fileURLToPath(import.meta.url)));
 const SAVED = join(checkout, 'bench/results/headline.json');
@@ -137,6 +138,7 @@ function headlineDetails({ commit, machine, results }) {
     '',
     ...summaryTable(results),
     '',
+    ...projectionSection(results),
     '## Figures',
     '',
     'Median (least to most).',

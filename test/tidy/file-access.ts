@@ -27,7 +27,7 @@ const DIRECT_ACCESS = {
     libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation
     libvirt/real/local-libvirt libvirt/real/needs libvirt/real/running-domains
     libvirt/real/monitor-hold libvirt/real/monitor-taint
-    libvirt/real/stream-socket libvirt/real/switch-ports`,
+    libvirt/real/stream-socket libvirt/real/switch-ports vmm/stream/page-carrier`,
   "the files with a VM's RAM": `
     memory/memory libvirt/real/backing-directory libvirt/real/ram qemu/direct/early-ram
     qemu/direct/huge-pages qemu/direct/own-ram vmm/digests/ram-digests vmm/direct/other-writers
