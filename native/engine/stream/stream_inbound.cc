@@ -42,7 +42,8 @@ bool Stream::DecodeChunk(Buffer* buffer, DecodedChunk* decoded) {
   }
   if (frame_.type != FrameType::kChunkPages || IsPlain(frame_, buffer->map())) return true;
   // Only the receiver knows when it is this chunk's turn.
-  if (frame_.codec() == Codec::kChain) return true;
+  if (frame_.codec() == Codec::kChain)
+    return ChainPlace::Read(buffer->payload, frame_.encoded_bytes).has_value();
   Engine::Unlocked unlocked(engine_);
   decoded->records = decoded->decoder->Decode(frame_, buffer->map(), buffer->payload);
   return decoded->records != nullptr;
