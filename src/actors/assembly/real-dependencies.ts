@@ -2,6 +2,7 @@
  * The production implementations of a node's I/O interfaces: files, TLS, native streams and VMs.
  */
 
+import { availableParallelism } from 'node:os';
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import { withMountChecks } from '../../hypervisors/host/mounts.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
@@ -111,6 +112,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
     digest: sha256Hex,
     capacity: () => ({
       freeMemoryBytes: runToCompletion(committableWithHugePagesBytes({ memoryOvercommit })),
+      processors: availableParallelism(),
       machine: { ...machine, hypervisor: canRunDomains() ? ['libvirt'] : [] },
       probe,
     }),

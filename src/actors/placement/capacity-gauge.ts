@@ -8,7 +8,8 @@ import type { QemuCapabilityProbe } from '../../ports/vmm/host.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import { isUnfinished, type NodeView } from '../view/view.ts';
 
-type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
+export type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'> &
+  Pick<HostCapacity, 'processors'>;
 
 const CACHE_TTL_WHEN_IDLE_US = 2_000_000;
 /**
@@ -27,12 +28,13 @@ export function cachedCapacityReader(
     const isBusy = view.startingVms.size > 0 || [...view.migrations.values()].some(isUnfinished);
     const ttlUs = isBusy ? CACHE_TTL_WHEN_BUSY_US : CACHE_TTL_WHEN_IDLE_US;
     if (lastReading !== null && nowUs - readAtUs < ttlUs) return lastReading;
-    const { freeMemoryBytes, machine } = capacity();
+    const { freeMemoryBytes, machine, processors } = capacity();
     const launched = startingVms(view).filter(({ name }) => view.startingVms.get(name)?.pid);
     const vms = [...view.guests.values(), ...launched];
     const usedBytes = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
     const held = sumBytes(heldMigrationBytesByVm(view));
-    lastReading = { memoryBytes: Math.max(0, freeMemoryBytes) + usedBytes + held, machine };
+    const memoryBytes = Math.max(0, freeMemoryBytes) + usedBytes + held;
+    lastReading = { memoryBytes, machine, processors };
     readAtUs = nowUs;
     return lastReading;
   };
@@ -64,6 +66,8 @@ export interface HostCapacity {
   readonly freeMemoryBytes: number;
   /** The properties of this host that VMs may require, as in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
+  /** Absent if they set no limit, as in the simulator. */
+  readonly processors?: number | undefined;
   /** Queries the capabilities of this host's QEMU. Always the same object; absent without QEMU. */
   readonly probe?: QemuCapabilityProbe;
 }

@@ -9,7 +9,12 @@ import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostCapacity } from './capacity-gauge.ts';
-import { heldMigrationBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
+import {
+  type CapacityReading,
+  heldMigrationBytesByVm,
+  startingVms,
+  sumBytes,
+} from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
@@ -18,7 +23,7 @@ export interface OwnFactsDependencies {
   readonly labels: Readonly<Record<string, string>>;
   readonly limits: HostLimits;
   readonly view: NodeView;
-  readonly readCapacity: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
+  readonly readCapacity: (nowUs: number) => CapacityReading;
   readonly probe: QemuCapabilityProbe | undefined;
   readonly plans: PlanTable;
   readonly history: MigrationHistory;
@@ -28,9 +33,21 @@ export interface OwnFactsDependencies {
 /** Built once for all VMs, because a running plan asks for the facts several times a second. */
 const featureSetCache = new WeakMap<readonly string[], ReadonlySet<string>>();
 
+/**
+ * Each migration keeps a processor busy. With more of them, a paused VM waits for the starting QEMUs
+ * of the others, and misses its downtime limit many times over. 0 is unlimited.
+ */
+export function plannedMigrationsMax(configured: number, processors: number | undefined): number {
+  return processors === undefined ? configured : Math.min(configured || processors, processors);
+}
+
 export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: number): HostFacts {
   const { self: name, labels, limits, view, plans } = dependencies;
-  const { memoryBytes: measuredBytes, machine: hardware } = dependencies.readCapacity(nowUs);
+  const {
+    memoryBytes: measuredBytes,
+    machine: hardware,
+    processors,
+  } = dependencies.readCapacity(nowUs);
   const offer = dependencies.probe?.offer();
   const machine = { ...hardware, ...offer?.machine };
   const cpuFeatures = offer?.cpuFeatures ?? {};
@@ -46,7 +63,7 @@ export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: num
     labels,
     machine,
     cpuFeatures,
-    movesMax: view.settings()['migrations.concurrent'],
+    movesMax: plannedMigrationsMax(view.settings()['migrations.concurrent'], processors),
     memoryBytes: Math.max(
       0,
       Math.min(measuredBytes, limits.memoryBytes || measuredBytes) -

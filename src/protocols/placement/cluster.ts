@@ -30,7 +30,7 @@ export interface HostFacts extends HostLimits {
   readonly cpuFeatures?: QemuCapabilities['cpuFeatures'];
   /** The plans that this host is executing. */
   readonly plans: readonly RunningPlan[];
-  /** The host's limit on concurrent migrations; 0 is unlimited. */
+  /** How many migrations a plan may run at once on this host; 0 is unlimited. */
   readonly movesMax: number;
   readonly links: readonly LinkRate[];
   /** Migrations from this host, and migrations queued in its plans. */

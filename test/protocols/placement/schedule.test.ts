@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { plannedMigrationsMax } from '../../../src/actors/placement/own-facts.ts';
 import { describePlan } from '../../../src/cli/plan-display.ts';
 import type { PlanGoal } from '../../../src/ports/placement.ts';
 import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
@@ -91,6 +92,17 @@ test('migrations share a link that carries all of them in four seconds, unless m
   );
   assert.equal(startedAtOnce(2, { disks: 'auto' }), 1);
   assert.equal(startedAtOnce(2, { hold: true }), 1);
+});
+
+test('a plan runs no more migrations on a host than it has processors', () => {
+  const vms = ['v1', 'v2', 'v3', 'v4'].map((name) => vm(name, 1));
+  const startedAtOnce = (configured: number, processors: number): number => {
+    const movesMax = plannedMigrationsMax(configured, processors);
+    const group = cluster([host('a', 9, { vms, movesMax, links: [link('b', 2)] }), host('b', 9)]);
+    const run = PlanRun.begin(planned(group, EMPTY_A), 'ann');
+    return run.step({ type: 'beat', nowUs: 0, cluster: group }).length;
+  };
+  assert.deepEqual([startedAtOnce(4, 2), startedAtOnce(0, 2), startedAtOnce(3, 16)], [2, 2, 3]);
 });
 
 test('the estimates of migrations that share a link divide its rate', () => {
