@@ -42,8 +42,7 @@ bool Stream::DecodeChunk(Buffer* buffer, DecodedChunk* decoded) {
   }
   if (frame_.type != FrameType::kChunkPages || IsPlain(frame_, buffer->map())) return true;
   // Only the receiver knows when it is this chunk's turn.
-  if (frame_.codec() == Codec::kChain)
-    return ChainPlace::Read(buffer->payload, frame_.encoded_bytes).has_value();
+  if (frame_.codec() == Codec::kChain) return true;
   Engine::Unlocked unlocked(engine_);
   decoded->records = decoded->decoder->Decode(frame_, buffer->map(), buffer->payload);
   return decoded->records != nullptr;
