@@ -218,7 +218,7 @@ function takeAnswer(request: StorageRequest, native: NativeStorageCall): Storage
   throw Object.assign(error, { code, errno: -result, syscall, path });
 }
 
-/** Node builds this map anew at every call, and a missing file is a common answer. */
+/** Node rebuilds this map at every call, and a missing file is a common answer. */
 const SYSTEM_ERRORS = getSystemErrorMap();
 
 function describeErrno(errno: number): readonly [code: string, meaning: string] {
