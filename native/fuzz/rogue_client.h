@@ -115,7 +115,10 @@ inline std::vector<uint8_t> DamagedFrame(std::mt19937_64& random, TransferName n
   if (kind == 4) header.seq = random() % 2 == 0 ? 0 : 1000000;
   // Kinds 7 to 9: page references without records, noise marked as compressed, a huge raw size.
   if (kind == 7) map[0].count_and_zero |= static_cast<uint32_t>(1 + random() % 2) << 28;
-  if (kind == 8) header.flags = static_cast<uint32_t>(1 + random() % 4) << kCodecShift;
+  // The noise claims LZ4, zstd or no known codec. A broken chain is not for the engine to survive:
+  // later chunks build on it, so it fails the transfer.
+  constexpr uint32_t kClaimedCodecs[] = {1, 2, 4};
+  if (kind == 8) header.flags = kClaimedCodecs[random() % 3] << kCodecShift;
   if (kind == 9) header.raw_bytes = kChunkBytesMax - random() % 2 * kPageBytes;
   std::vector<uint8_t> body(map.size() * sizeof map[0] + payload_pages * kPageBytes, 0xee);
   std::memcpy(body.data(), map.data(), map.size() * sizeof map[0]);
