@@ -47,6 +47,7 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   void SetPolicy(const Napi::CallbackInfo& info) {
     CodecPolicy policy = PolicyFrom(info, 0);
     if (info[3].IsNumber()) policy.wire_bytes_per_sec = ToUint64(info[3]);
+    if (info[4].IsNumber()) policy.lz4_bytes_per_sec = ToUint64(info[4]);
     chooser_.SetPolicy(policy);
   }
   Napi::Value Next(const Napi::CallbackInfo& info) {

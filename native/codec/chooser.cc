@@ -68,7 +68,8 @@ constexpr double kBusyShare = 0.75;
 constexpr double kReserveChunks = 4;
 // Below this rate, the backlog lasts long enough to decide the codec by itself.
 constexpr double kSlowLinkRate = 20e6;
-constexpr double kAlwaysCompressedBelow = kLz4.rate / 2;
+// LZ4 pays on a wire that it can fill with this share of one core.
+constexpr double kLz4CoreShare = 0.5;
 // One thread of zstd can fill a link below this rate.
 constexpr double kZstdOutputRate = kZstd1.rate / kZstd1.ratio;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
@@ -79,9 +80,6 @@ constexpr double kWireMax = 20e9;
 double PredictRatio(double ratio, const Step& from, const Step& to) {
   return std::pow(ratio, std::log(to.ratio) / std::log(from.ratio));
 }
-
-// On a wire that LZ4 cannot always fill, uncompressed chunks take turns with compressed ones.
-size_t CheapestStep(double wire_rate) { return wire_rate > kAlwaysCompressedBelow ? 0 : kLz4Step; }
 
 }  // namespace
 
@@ -109,6 +107,13 @@ CodecChooser::Estimate CodecChooser::Of(size_t step) const {
   return {lz4_rate * typical.rate / kLz4.rate, std::min(ratio, kRatioMax)};
 }
 
+// On a wire that LZ4 cannot always fill, uncompressed chunks take turns with compressed ones.
+size_t CodecChooser::CheapestStep() const {
+  const auto measured = static_cast<double>(policy_.lz4_bytes_per_sec);
+  const double lz4_rate = measured > 0 ? measured : kLz4.rate;
+  return wire_rate_ > kLz4CoreShare * lz4_rate ? 0 : kLz4Step;
+}
+
 size_t CodecChooser::BestStep() const {
   size_t best = 0;
   double most = 0;
@@ -126,8 +131,8 @@ size_t CodecChooser::BestStep() const {
   }
   // A codec's measured time includes building the chunk, which sending it uncompressed takes too.
   // So on a busy host even LZ4 can look slower than a slow wire, although it adds little.
-  const bool is_known_slow = policy_.wire_bytes_per_sec > 0 && wire_rate_ < kAlwaysCompressedBelow;
-  return is_known_slow ? std::max(best, kLz4Step) : best;
+  const bool is_wire_known = policy_.wire_bytes_per_sec > 0;
+  return is_wire_known ? std::max(best, CheapestStep()) : best;
 }
 
 CodecChoice CodecChooser::Best() const {
@@ -147,10 +152,10 @@ void CodecChooser::AdjustBias(bool is_link_full) {
   // A slow receiver fills the queue too, and no codec helps against that.
   const bool is_wire_full = is_link_full && is_wire_busy_;
   const size_t best = BestStep();
-  if (best < CheapestStep(wire_rate_)) return;
+  if (best < CheapestStep()) return;
   // Where there is time for a thorough codec, the link waits for something else, such as storage.
   // LZ4 would then add half again to the bytes, and gain little.
-  const size_t least = best >= kThoroughStep ? kZstdStep : CheapestStep(wire_rate_);
+  const size_t least = best >= kThoroughStep ? kZstdStep : CheapestStep();
   // The steps above the thorough one each cost about twice as much.
   const double most = best < kThoroughStep ? kBiasMax : 1;
   bias_ = std::clamp(bias_ + (is_wire_full ? kBiasStep : -kBiasStep),
@@ -158,7 +163,7 @@ void CodecChooser::AdjustBias(bool is_link_full) {
 }
 
 size_t CodecChooser::BiasedStep() const {
-  const size_t best = BestStep(), cheapest = CheapestStep(wire_rate_);
+  const size_t best = BestStep(), cheapest = CheapestStep();
   if (best < cheapest) return best;
   const double step = std::round(static_cast<double>(best) + bias_);
   return static_cast<size_t>(std::clamp<double>(step, cheapest, LadderOf(policy_).size() - 1));

@@ -48,6 +48,7 @@ class CodecChooser {
   // The fraction of elapsed time for which the encoder threads actually get a CPU.
   double CpuShare() const;
   Estimate Of(size_t step) const;
+  size_t CheapestStep() const;
   size_t BestStep() const;
   size_t BiasedStep() const;
   size_t StepInTime(uint64_t backlog_bytes) const;

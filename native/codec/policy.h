@@ -33,6 +33,9 @@ struct CodecPolicy {
   bool peer_reads_chains = true;  // a relay does not
   // kAdaptive only: the rate from which the chooser starts. 0 keeps its present estimate.
   uint64_t wire_bytes_per_sec = 0;
+  // kAdaptive only: the bytes of pages that LZ4 takes in a second of this host's processor time, as
+  // measured apart from any transfer. 0 assumes a typical processor.
+  uint64_t lz4_bytes_per_sec = 0;
 };
 
 }  // namespace dwcp

@@ -24,6 +24,7 @@ export interface CodecChooser {
     codec: string,
     level: number,
     wireBytesPerSec?: number,
+    lz4BytesPerSec?: number,
   ): void;
   /**
    * The codec for the next chunk. `isLinkFull` says whether the encoders or the link had to wait, if

@@ -81,6 +81,7 @@ export interface NativeEngine {
     codec: string,
     level: number,
     wireBytesPerSec: number,
+    lz4BytesPerSec: number,
   ): void;
   /** Returns a transfer, or null if the link cannot be probed now. */
   openProbe(link: number, bytes: number): number | null;

@@ -11,11 +11,15 @@ const POLICY = { kind: 'fixed', codec: 'lz4', level: 1 } as const;
 
 let bytesPerSecPerCore: number | undefined;
 
-/** The first call takes a few milliseconds. */
 export function measureEncoderCapacity(threadsMax: number): EncoderCapacity {
-  bytesPerSecPerCore ??= measureCore();
   const idleCores = Math.max(0, availableParallelism() - (loadavg()[0] ?? 0));
-  return { bytesPerSecPerCore, idleCores, threadsMax };
+  return { bytesPerSecPerCore: lz4BytesPerSec(), idleCores, threadsMax };
+}
+
+/** Of one core. The first call takes a few milliseconds. */
+export function lz4BytesPerSec(): number {
+  bytesPerSecPerCore ??= measureCore();
+  return bytesPerSecPerCore;
 }
 
 /** In processor time, which other load on the host does not lengthen. */

@@ -2,6 +2,7 @@
 import type { NativeEngine } from '../native.ts';
 import type { BandwidthProbe, CodecPolicy } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
+import { lz4BytesPerSec } from './encoder-capacity.ts';
 
 /** The highest level of zstd. */
 const ZSTD_LEVEL_MAX = 22;
@@ -11,7 +12,7 @@ export function setCodecPolicy(engine: NativeEngine, link: number, policy: Codec
   const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
   assert(Number.isInteger(level) && level >= 0 && level <= ZSTD_LEVEL_MAX, `no level ${level}`);
   const { wireBytesPerSec = 0 } = kind === 'adaptive' ? policy : {};
-  engine.setCodecPolicy(link, kind, codec, level, wireBytesPerSec);
+  engine.setCodecPolicy(link, kind, codec, level, wireBytesPerSec, lz4BytesPerSec());
 }
 
 export function openBandwidthProbe(

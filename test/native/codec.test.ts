@@ -206,6 +206,17 @@ test('a CPU-starved host still compresses for a link known to be slow, and stops
   assert.equal(chooser.best().codec, 'none');
 });
 
+test("what counts as a slow link follows from the measured rate of the host's processor", () => {
+  const codecWith = (lz4BytesPerSec: number): string => {
+    const chooser = new CodecChooser(2);
+    chooser.setPolicy('adaptive', 'none', 0, 600e6, lz4BytesPerSec);
+    const lz4 = run({ codec: 'lz4', level: 1 });
+    for (let i = 0; i < 200; i += 1) chooser.encoded(MIB, lz4.cpuUs / 0.02, lz4);
+    return chooser.best().codec;
+  };
+  assert.deepEqual([900e6, 2000e6].map(codecWith), ['none', 'lz4']);
+});
+
 test('a two-second stall of the host does not drop the codec below zstd level 3', () => {
   for (const before of [0, 3, 40]) {
     for (const [stolenUs, waitUs] of [

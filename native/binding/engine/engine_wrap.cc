@@ -224,6 +224,7 @@ void EngineWrap::Expedite(const Napi::CallbackInfo& info) {
 void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {
   CodecPolicy policy = PolicyFrom(info, 1);
   policy.wire_bytes_per_sec = ToUint64(info, 4);
+  policy.lz4_bytes_per_sec = ToUint64(info, 5);
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) link->SetCodecPolicy(policy);
 }
