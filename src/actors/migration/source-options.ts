@@ -56,6 +56,7 @@ export function buildOutgoingOptions(
     migrationId,
     maxDowntimeMs,
     maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? maxDowntimeMs,
+    maxBandwidth: options.maxBandwidth(),
     memoryBytes,
     disks,
     mayPostcopy: parameters.allowPostcopy,

@@ -24,7 +24,11 @@ import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import { definitionChecksum, withPersistentTpmXml } from '../../protocols/libvirt/definition.ts';
 import { type DomainDisk, disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
 import { filteredCookieOf, redirectsSpiceViewers } from '../../protocols/libvirt/launch.ts';
-import { chooseChannelCount, type MultifdFacts } from '../../protocols/libvirt/multifd.ts';
+import {
+  chooseChannelCount,
+  isFastEnoughForChannels,
+  type MultifdFacts,
+} from '../../protocols/libvirt/multifd.ts';
 import {
   DomainSource,
   type DomainSourceEffect,
@@ -122,13 +126,9 @@ export class DomainOutgoing implements OutgoingMigration {
     const sendsSeparatePages =
       openCustomCarrier === undefined && options.endpoint.takesPages === true;
     if (options.verifies && !sendsSeparatePages) refuseUndetectableMissedWrites(digests);
-    const channelCount = sendsSeparatePages
-      ? yield* countChannels(domain, {
-          domain: xml,
-          settings,
-          linkPolicy: options.link.codecPolicy(),
-        })
-      : 0;
+    const isFast = isFastEnoughForChannels(options.link.codecPolicy(), options.maxBandwidth ?? 0);
+    const channelCount =
+      sendsSeparatePages && isFast ? yield* countChannels(domain, { domain: xml, settings }) : 0;
     const openCarrier = (carrierOptions: CarrierOptions): MigrationStreamCarrier => {
       if (sendsSeparatePages)
         return streams.openPageCarrier(carrierOptions, domain, options.digestKey);

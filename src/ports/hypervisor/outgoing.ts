@@ -95,6 +95,8 @@ export interface OutgoingOptions<L extends Launch = Launch>
   readonly maxDowntimeMs: number;
   /** How far the limit may be raised if the migration does not converge; default not at all. */
   readonly maxDowntimeCeilingMs?: number;
+  /** The link's limit at the start, in bytes per second; default 0, which is none. */
+  readonly maxBandwidth?: number;
   readonly profile: TransferProfile;
   /** The hosts will compare the VM's memory; default false. */
   readonly verifies?: boolean;

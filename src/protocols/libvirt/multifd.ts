@@ -13,7 +13,6 @@ export interface MultifdFacts {
   /** QEMU's answers to `query-version` and `query-migrate-parameters`. */
   readonly version: unknown;
   readonly settings: unknown;
-  readonly linkPolicy: CodecPolicy;
   readonly coreCount: number;
 }
 
@@ -29,13 +28,15 @@ const CHANNELS = { min: 2, max: 8, coresEach: 4 };
 
 /** 0 means a single stream. */
 export function chooseChannelCount(facts: MultifdFacts): number {
-  if (!isLinkFast(facts.linkPolicy) || !hasKnownChannels(facts)) return 0;
+  if (!hasKnownChannels(facts)) return 0;
   if (!mayConnectItself(facts.domain) || mayHaveUnknownSections(facts.domain)) return 0;
   const wanted = Math.floor(facts.coreCount / CHANNELS.coresEach);
   return Math.min(CHANNELS.max, Math.max(CHANNELS.min, wanted));
 }
 
-function isLinkFast(policy: CodecPolicy): boolean {
+/** A limit of 0 is none. The policy alone may not show it: a pinned mode sends raw pages under any. */
+export function isFastEnoughForChannels(policy: CodecPolicy, limitBytesPerSec: number): boolean {
+  if (limitBytesPerSec > 0 && limitBytesPerSec < FAST_LINK_BYTES_PER_SEC) return false;
   if (policy.kind !== 'adaptive') return policy.kind === 'raw';
   return (policy.wireBytesPerSec ?? 0) >= FAST_LINK_BYTES_PER_SEC;
 }

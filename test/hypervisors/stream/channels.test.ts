@@ -2,7 +2,11 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
-import { chooseChannelCount, type MultifdFacts } from '../../../src/protocols/libvirt/multifd.ts';
+import {
+  chooseChannelCount,
+  isFastEnoughForChannels,
+  type MultifdFacts,
+} from '../../../src/protocols/libvirt/multifd.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { cancelOverStalledLink, migrateOverChannels } from './channels.ts';
 
@@ -30,7 +34,6 @@ test('a stock domain gets more channels on a larger host, and none in case of do
       domain: domain('<seclabel type="dynamic" model="apparmor"/>'),
       version: { qemu: { major: 10 } },
       settings,
-      linkPolicy: { kind: 'raw' },
       coreCount: 16,
       ...changes,
     });
@@ -38,10 +41,7 @@ test('a stock domain gets more channels on a larger host, and none in case of do
     [2, 16, 256].map((coreCount) => count({ coreCount })),
     [2, 4, 8],
   );
-  assert.equal(count({ linkPolicy: { kind: 'adaptive', wireBytesPerSec: 1.2e9 } }), 4);
   const doubts: readonly Partial<MultifdFacts>[] = [
-    { linkPolicy: { kind: 'adaptive', wireBytesPerSec: 120e6 } },
-    { linkPolicy: { kind: 'adaptive' } },
     { version: { qemu: { major: 12 } } },
     { version: {} },
     { settings: { 'multifd-compression': 'none' } },
@@ -54,4 +54,12 @@ test('a stock domain gets more channels on a larger host, and none in case of do
     { domain: domain('', 'aarch64') },
   ];
   for (const doubt of doubts) assert.equal(count(doubt), 0, JSON.stringify(doubt));
+});
+
+test('only a link that is known to be fast, and has no low bandwidth limit, gets channels', () => {
+  assert.ok(isFastEnoughForChannels({ kind: 'raw' }, 0));
+  assert.ok(isFastEnoughForChannels({ kind: 'adaptive', wireBytesPerSec: 1.2e9 }, 2e9));
+  assert.ok(!isFastEnoughForChannels({ kind: 'adaptive', wireBytesPerSec: 120e6 }, 0));
+  assert.ok(!isFastEnoughForChannels({ kind: 'adaptive' }, 0));
+  assert.ok(!isFastEnoughForChannels({ kind: 'raw' }, 2 ** 19));
 });
