@@ -1,4 +1,6 @@
 /** `dwcp bench headline`: the README's figures. dwcp and virsh take turns on stock hosts. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { byteAmount, integerInRange, keyword } from '../../src/util/input/schemas.ts';
@@ -38,6 +40,7 @@ const WHOLE = {
   megabits: '0',
   channels: '2,4,8',
   mode: 'auto',
+  save: '',
 };
 const QUICK: Settings = {
   ...WHOLE,
@@ -67,6 +70,19 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   const parts = names.flatMap((name) => partsOf(name, set, options.onProgress));
   const results = new Map<Part, BenchResult>();
   let node = process.version;
+  const partsNamed = (name: Part['name']): Part[] => parts.filter((part) => part.name === name);
+  const documentOf = (cases: readonly Part['name'][]): BenchDocument => {
+    const measured = cases.map((name) =>
+      partsNamed(name).flatMap((part) => results.get(part) ?? []),
+    );
+    const document = benchDocument('headline', measured.map(worstOf));
+    return { ...document, machine: { ...document.machine, node } };
+  };
+  const saveIfComplete = (name: Part['name']): void => {
+    if (set.save === '' || !partsNamed(name).every((part) => results.has(part))) return;
+    writeFileSync(join(set.save, `${name}.json`), JSON.stringify(documentOf([name])));
+  };
+  if (set.save !== '') mkdirSync(set.save, { recursive: true });
   for (const first of parts) {
     if (results.has(first)) continue;
     const onThisSite = parts.filter(({ link }) => siteKeyOf(link) === siteKeyOf(first.link));
@@ -75,13 +91,13 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     );
     await withSite({ link: first.link, mode }, async (site) => {
       node = site.versions.node;
-      for (const part of onThisSite) results.set(part, await part.measure(site));
+      for (const part of onThisSite) {
+        results.set(part, await part.measure(site));
+        saveIfComplete(part.name);
+      }
     });
   }
-  const resultsOf = (name: Part['name']): BenchResult[] =>
-    [...results].flatMap(([part, result]) => (part.name === name ? [result] : []));
-  const document = benchDocument('headline', names.map(resultsOf).map(worstOf));
-  return { ...document, machine: { ...document.machine, node } };
+  return documentOf(names);
 }
 
 function partsOf(name: Part['name'], set: Settings, onProgress: (line: string) => void): Part[] {
