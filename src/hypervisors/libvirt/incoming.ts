@@ -28,10 +28,11 @@ import type { MigrationStreamFeeder } from '../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { withPersistentTpm } from '../../protocols/libvirt/definition.ts';
+import { disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
 import { emulatedTpms } from '../../protocols/libvirt/files.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import { baseMemoryBytes, cookieText, filterCookie } from '../../protocols/libvirt/launch.ts';
-import { formatXml } from '../../protocols/libvirt/xml.ts';
+import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { ReturnPathFilter } from '../../protocols/vmm/return-path.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shell } from '../../util/shell.ts';
@@ -112,12 +113,13 @@ export function* prepareDomain(
     domain.updateRecord({ pid: qemu.pid });
     if (sharedRamChange === 'gains' || sharedRamChange === 'keeps')
       host.ram.restrictRamFiles(qemu.pid);
+    const files = uncopiedFiles(yield* withDetectedChains(job, id, liveDomain), launch);
     memory = tryReceiveRamDirectly(host.ram, qemu.pid, liveDomain, options);
     return new DomainIncoming(domain, options, {
       socket,
       memory,
       cookie: cookieText(replyCookie),
-      files: uncopiedFiles(liveDomain, launch),
+      files,
       warnings,
     });
   } catch (error) {
@@ -133,6 +135,12 @@ export function* prepareDomain(
   } finally {
     stopProgressWatch?.();
   }
+}
+
+/** libvirt adds the backing files that QEMU has opened. The allow list has followed the same headers. */
+function* withDetectedChains(job: MigrationJob, id: DomainId, sent: XmlElement): Steps<XmlElement> {
+  if (disksOf(sent).every(({ format }) => format === 'raw')) return sent;
+  return parseXml(yield* call<string>((done) => job.connection.xml(id, 0, done)));
 }
 
 /** An earlier stay may have left saved memory, which the next start would restore over newer disks. */

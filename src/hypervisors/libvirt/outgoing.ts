@@ -116,7 +116,9 @@ export class DomainOutgoing implements OutgoingMigration {
     const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
     const job = yield* beginMigrationJob(vm, options, settings);
     const xml = parseXml(options.launch.xml);
-    const files = uncopiedFiles(xml, options.launch);
+    // Only the live XML has the backing files that libvirt found in the images' headers.
+    const liveXml = vm.liveXmlAtDescribe === null ? xml : parseXml(vm.liveXmlAtDescribe);
+    const files = uncopiedFiles(liveXml, options.launch);
     const digests = openCustomCarrier
       ? null
       : yield* call<RamDigestsWithCoverage>((done) => streams.openDigests(domain, options, done));

@@ -45,6 +45,8 @@ const copiedDiskSchema = z.object({
   likeness: z.string().nullable(),
   /** The backing files, nearest first. */
   bases: z.array(backingLayerSchema).max(BACKING_FILES_MAX),
+  /** Those below `bases`, which a domain's XML does not name. */
+  detectedBases: z.array(backingLayerSchema).max(BACKING_FILES_MAX).optional(),
   /**
    * QEMU's dirty bitmap has recorded every write to the disk since the start of this ownership
    * epoch of the VM. Null if there is no such bitmap.

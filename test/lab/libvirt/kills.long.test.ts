@@ -49,5 +49,22 @@ test('domains migrate with their disks while agents and libvirtd are killed', as
         assert.deepEqual(files, [target]);
       }
     });
+
+    await t.test('an overlay stays one on a base that only its header names', async () => {
+      const plan = { ...STREAM, name: 'clone' };
+      const [a, b] = [lab.host('a'), lab.host('b')];
+      const [base, image] = [`${lab.shared}/template.raw`, `${LOCAL_IMAGES}/clone-data.qcow2`];
+      await campaign.adopt(plan);
+      await a.sh(
+        `head -c 32M /dev/urandom > ${base}; qemu-img create -f qcow2 -F raw -b ${base} ${image}`,
+      );
+      await a.virsh('attach-disk', plan.name, image, 'vdz', '--subdriver', 'qcow2', '--persistent');
+      const options = { to: 'b', disks: 'copy' } as const;
+      const { disks, verified } = await lab.client('a').migrate(plan.name, options, () => {});
+      assert.ok(verified);
+      assert.ok((disks.find(({ name }) => name === 'vdz')?.wireBytes ?? Infinity) < 2 ** 20);
+      const info = JSON.parse(await b.sh(`qemu-img info -U --output json ${image}`));
+      assert.equal(info['backing-filename'], base);
+    });
   });
 });

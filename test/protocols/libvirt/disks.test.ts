@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { withAllowedBases } from '../../../src/hypervisors/libvirt/disks/detected-bases.ts';
+import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import type { DiskParameters } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
@@ -12,7 +14,8 @@ import { withDestinationImages } from '../../../src/protocols/libvirt/disks/plac
 import { diskFilesOf } from '../../../src/protocols/libvirt/files.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/vmm/disks/outgoing.ts';
-import { succeeded } from '../../../src/util/errors.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { runStepsWithoutClock } from '../../../src/util/steps.ts';
 import { copiedDisk } from '../../disks/images.ts';
 
 const BASE = `<backingStore type='file'><source file='/i/base'/><backingStore/></backingStore>`;
@@ -105,5 +108,35 @@ describe("a domain's disks", () => {
       [answer('memory'), answer('work'), answer('work')],
       [['lastPass'], ['awaitWritten'], ['report']],
     );
+  });
+});
+
+describe('a backing file that libvirt has detected', () => {
+  it('becomes a base of the copy only if the allow list would accept it in the XML', () => {
+    const base = (file: string) => ({ file, format: 'qcow2', likeness: '' });
+    const disks = copying({ detectedBases: [base('/secret/base'), base('/i/base')] });
+    const judged: string[][] = [];
+    const steps = withAllowedBases(
+      { launch: { disks } } as unknown as GuestDescription,
+      domain(disk('vda') + disk('vdb')),
+      (xml, done) => {
+        const files = [...diskFilesOf(xml)];
+        judged.push(files);
+        const isAllowed = files.every((file) => file.startsWith('/i/'));
+        done(isAllowed ? succeeded(undefined) : failed(new DwcpError('ERR_DWCP_USAGE', 'no')));
+      },
+    );
+    let bases: readonly string[] = [];
+    runStepsWithoutClock(steps, (outcome) => {
+      assert.ok(outcome.ok);
+      bases = outcome.value.launch.disks.copied
+        .flatMap((each) => each.bases)
+        .map(({ file }) => file);
+    });
+    assert.deepEqual(bases, ['/i/base']);
+    assert.deepEqual(judged, [
+      ['/i/vda', '/secret/base', '/i/vdb'],
+      ['/i/vda', '/i/base', '/i/vdb'],
+    ]);
   });
 });

@@ -8,7 +8,6 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { checkDisksBelongToDomain } from '../../../protocols/libvirt/disks/checks.ts';
 import { withDestinationImages } from '../../../protocols/libvirt/disks/placement.ts';
@@ -26,6 +25,7 @@ import {
   type PreparationDependencies,
   prepareWithDisks,
 } from '../../vmm/disks/prepare-incoming.ts';
+import { withAllowedBases } from './detected-bases.ts';
 
 export interface ArrivingDisksDependencies {
   readonly host: DomainDiskHost;
@@ -47,8 +47,7 @@ export function* receiveDisks(
 ): Steps<IncomingGuest> {
   const { host, clock } = dependencies;
   const { contents, reserved } = host;
-  const sourceDescription = options.description;
-  yield* checkDiskParameters(dependencies, sourceDescription.launch.disks);
+  const sourceDescription = yield* admitDisks(dependencies, options.description);
   const description = contents
     ? yield* call<GuestDescription>((done) => contents.compare(sourceDescription, done))
     : sourceDescription;
@@ -75,19 +74,21 @@ export function* receiveDisks(
 /** The dry run. Returns what the disks would take of the data directory. */
 export function* dryRunReceiveDisks(
   dependencies: ArrivingDisksDependencies,
-  description: GuestDescription,
+  sourceDescription: GuestDescription,
 ): Steps<DiskSpace | null> {
   const { checkTargetImages } = dependencies.host;
-  yield* checkDiskParameters(dependencies, description.launch.disks);
+  const description = yield* admitDisks(dependencies, sourceDescription);
   return checkTargetImages
     ? yield* call<DiskSpace | null>((done) => checkTargetImages(description, done))
     : null;
 }
 
-function* checkDiskParameters(
+/** Checks the source's lists of disks, and returns its description with the bases that this host may use. */
+function* admitDisks(
   { host, domain, checkXmlAllowed }: ArrivingDisksDependencies,
-  diskParameters: DiskParameters,
-): Steps<void> {
+  description: GuestDescription,
+): Steps<GuestDescription> {
+  const diskParameters = description.launch.disks;
   checkDisksBelongToDomain(domain, diskParameters);
   const images = yield* decide(host, ({ files }) =>
     diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
@@ -118,4 +119,5 @@ function* checkDiskParameters(
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);
   yield* decide(host, ({ records }) => checkImagesCurrent(records, diskFilesOf(domain, copied)));
+  return yield* withAllowedBases(description, domain, checkXmlAllowed);
 }

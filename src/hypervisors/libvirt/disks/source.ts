@@ -204,7 +204,7 @@ function drivesWithLibvirtNames(
   });
 }
 
-/** Tells the destination of the declared files too, and of no backing file that the XML lacks. */
+/** Tells the destination of the declared files too, and sets apart the backing files that the XML lacks. */
 function alignDiskFilesWithXml(
   { copied, shared }: DiskParameters,
   domain: XmlElement,
@@ -218,6 +218,7 @@ function alignDiskFilesWithXml(
     copied: copied.map((disk) => ({
       ...disk,
       bases: disk.bases.filter(({ file }) => domainDiskFiles.has(file)),
+      detectedBases: disk.bases.filter(({ file }) => !domainDiskFiles.has(file)),
     })),
     shared: [...shared, ...unlistedFiles.map((file) => ({ file, inode: null }))],
   };

@@ -2,6 +2,7 @@
 
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
+import type { ImageLayer } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { element, find, replaceOrAppendChild, updateElements, withAttributes } from '../xml.ts';
@@ -29,6 +30,17 @@ export function withDestinationImages(
       image,
     );
   });
+}
+
+/** Makes the disk with the image `file` name `base` as its only backing file. */
+export function withBackingFile(domain: XmlElement, file: string, base: ImageLayer): XmlElement {
+  const backingStore = element('backingStore', { type: 'file' }, [
+    element('format', { type: base.format }),
+    element('source', { file: base.file }),
+  ]);
+  return updateElements(domain, 'devices/disk', (disk) =>
+    parseDomainDisk(disk).file === file ? replaceOrAppendChild(disk, backingStore) : disk,
+  );
 }
 
 function withDiskSource(disk: XmlElement, { file, isDevice }: DestinationImage): XmlElement {
