@@ -1,7 +1,7 @@
 /** The images of a block node, as QEMU describes them. A field that is missing or malformed gets its empty value. */
 
 import { fieldsOf, listOf, numberOrNull, textOf } from '../answers.ts';
-import { FILTER_DRIVERS } from './image-names.ts';
+import { FILE_DRIVERS, FILTER_DRIVERS } from './image-names.ts';
 
 export interface NodeImage {
   readonly file: string;
@@ -39,4 +39,9 @@ export function parseBackingChain(value: unknown): readonly NodeImage[] {
  */
 export function withoutFilters(chain: readonly NodeImage[]): readonly NodeImage[] {
   return chain.filter(({ format }, at) => !FILTER_DRIVERS.has(format) || at === chain.length - 1);
+}
+
+/** libvirt opens a raw image without a format's node, and QEMU then names the file's driver. */
+export function formatOf({ format }: NodeImage): string {
+  return FILE_DRIVERS.has(format) ? 'raw' : format;
 }

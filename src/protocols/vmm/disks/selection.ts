@@ -16,7 +16,7 @@ import {
 import { DwcpError } from '../../../util/errors.ts';
 import { shell } from '../../../util/shell.ts';
 import { formatBytes } from '../../../util/units.ts';
-import type { NodeImage } from './backing-chain.ts';
+import { formatOf, type NodeImage } from './backing-chain.ts';
 import { homeBitmapEpochOf } from './bitmaps.ts';
 import { type BlockNode, nodeRemovedError } from './block-nodes.ts';
 import { formatDriverNodesOf } from './image-names.ts';
@@ -192,7 +192,8 @@ function backingLayersOf({
   return backingFiles
     .slice(0, BACKING_FILES_MAX)
     .map((file, at) => {
-      return { file, format: node.chain[at + 1]?.format ?? '', readPath: paths[at]?.file ?? file };
+      const image = node.chain[at + 1];
+      return { file, format: image ? formatOf(image) : '', readPath: paths[at]?.file ?? file };
     })
     .filter(({ file, format }) => file.startsWith('/') && isCopiedFormat(format));
 }

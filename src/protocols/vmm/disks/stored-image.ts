@@ -3,7 +3,7 @@
  * on the copy.
  */
 import type { ImageLayer } from '../../../ports/vmm/disk-parameters.ts';
-import { type NodeImage, withoutFilters } from './backing-chain.ts';
+import { formatOf, type NodeImage, withoutFilters } from './backing-chain.ts';
 import type { BlockNode } from './block-nodes.ts';
 import {
   FILE_DRIVERS,
@@ -94,8 +94,4 @@ function layersForReopening(
 function usesWholeFile({ file }: NodeImage): boolean {
   const nodes = formatDriverNodesOf(file);
   return nodes.length <= 1 && nodes.every((node) => !('offset' in node || 'size' in node));
-}
-
-function formatOf({ format }: NodeImage): string {
-  return FILE_DRIVERS.has(format) ? 'raw' : format;
 }
