@@ -170,12 +170,14 @@ export interface UsedVolume {
   readonly identity: VolumeIdentity | null;
   /** Whether `file` on this host counts as that volume, whatever its identity. */
   readonly isIdentifiedByLocalPath: boolean;
+  /** The VM writes to it whenever it runs. Absent for a backing file, and where the log cannot tell. */
+  readonly isWritten?: boolean;
 }
 
 /** What the destination's log knows when a VM's disks are to be copied there. */
 export interface LoggedVolumes {
   /** The ownership epoch under which the VM runs at its source. */
   readonly sourceEpoch: number;
-  /** It reads every definition, so call it only for a target that exists. */
+  /** It reads every definition, so call it only for a target or a base that exists. */
   readonly volumesOfOtherVms: () => Steps<readonly UsedVolume[]>;
 }

@@ -20,6 +20,7 @@ import { examineTargets } from '../../src/hypervisors/vmm/disks/target-evidence.
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
 import type { Guest, GuestDescription } from '../../src/ports/hypervisor.ts';
+import type { ImageFingerprints } from '../../src/ports/vmm/disk-images.ts';
 import type { UsedVolume, VolumeInspector } from '../../src/ports/volumes.ts';
 import { protocolViolation } from '../../src/protocols/migration/errors.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
@@ -321,4 +322,24 @@ test("another VM's hung storage refuses only a target that may be overwritten", 
     run(examineTargets(host, [copiedDisk({ target, mayOverwrite })], description, false));
   assert.equal((await examine(false)).evidence.get(target)?.overlappingUsedVolume, null);
   await assert.rejects(examine(true), HANG);
+});
+
+test("another VM's disk is no base for an overlay, but its backing file is", async () => {
+  write('golden.raw', 'a template');
+  const file = join(root, 'golden.raw');
+  const host = { ...realImageStore(join(root, 'data')), volumes: real };
+  const samples = await toPromise<ImageFingerprints>((done) => host.files.sample([file], done));
+  const bases = [{ file, format: 'raw', likeness: samples.get(file) ?? assert.fail() }];
+  const disk = copiedDisk({ target: join(root, 'clone.qcow2'), bases });
+  const isUsable = async (isWritten: boolean) => {
+    const other = { vm: 'golden', file, identity: null, isIdentifiedByLocalPath: true, isWritten };
+    const volumesOfOtherVms = () => call<readonly UsedVolume[]>((done) => done(succeeded([other])));
+    const description = {
+      name: 'clone',
+      launch: { sourceVolumes: [] },
+      logged: { sourceEpoch: 1, volumesOfOtherVms },
+    } as unknown as GuestDescription;
+    return (await run(examineTargets(host, [disk], description, false))).fingerprints.has(file);
+  };
+  assert.deepEqual([await isUsable(true), await isUsable(false)], [false, true]);
 });

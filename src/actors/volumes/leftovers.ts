@@ -3,11 +3,11 @@
  * elsewhere, and is deleted only if no host turns out to use it.
  */
 
-import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { findUserOf } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { LEFTOVERS_MAX, type LeftoverFile, type LeftoverStore } from '../../ports/leftovers.ts';
 import type { UsedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { mayBeUsedVolume, overlaps } from '../../protocols/volumes/identity.ts';
+import { overlaps } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import type { VolumeRegistry } from './registry.ts';
@@ -84,12 +84,7 @@ export class HostLeftovers {
   *#objectionOfLog({ vm, file }: LeftoverFile): Steps<string> {
     const { host, registry } = this.#dependencies;
     const used: readonly UsedVolume[] = yield* registry.loggedVolumesFor(vm).volumesOfOtherVms();
-    const found = yield* findVolume(host, file);
-    const user = used.find(
-      (each) =>
-        (each.file === file && each.isIdentifiedByLocalPath) ||
-        (found !== null && each.identity !== null && mayBeUsedVolume(found, each.identity, true)),
-    );
+    const user = yield* findUserOf(host, file, used);
     return user === undefined ? '' : `"${user.vm}" uses it too`;
   }
 

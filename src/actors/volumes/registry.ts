@@ -299,6 +299,7 @@ export class VolumeRegistry {
         file,
         identity,
         isIdentifiedByLocalPath: !isIdentifiedOnOtherHost && !isCephImage(file),
+        isWritten: true,
       };
     });
     const registeredFiles = new Set(

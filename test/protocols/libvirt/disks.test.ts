@@ -114,7 +114,7 @@ describe("a domain's disks", () => {
 describe('a backing file that libvirt has detected', () => {
   it('becomes a base of the copy only if the allow list would accept it in the XML', () => {
     const base = (file: string) => ({ file, format: 'qcow2', likeness: '' });
-    const disks = copying({ detectedBases: [base('/secret/base'), base('/i/base')] });
+    const disks = copying({ detectedBases: ['/i/base', '/secret/base', '/i/last'].map(base) });
     const judged: string[][] = [];
     const steps = withAllowedBases(
       { launch: { disks } } as unknown as GuestDescription,
@@ -135,8 +135,8 @@ describe('a backing file that libvirt has detected', () => {
     });
     assert.deepEqual(bases, ['/i/base']);
     assert.deepEqual(judged, [
-      ['/i/vda', '/secret/base', '/i/vdb'],
       ['/i/vda', '/i/base', '/i/vdb'],
+      ['/i/vda', '/secret/base', '/i/vdb'],
     ]);
   });
 });

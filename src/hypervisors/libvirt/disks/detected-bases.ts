@@ -11,7 +11,7 @@ import { type Steps, tryCall } from '../../../util/steps.ts';
 
 /**
  * Adds to each copied disk's `bases` those detected ones that the source could have named in the XML.
- * A refused one is never opened, and its data travel with the disk.
+ * A refused one is never opened. Its data travel with the disk, and so do those of all below it.
  */
 export function* withAllowedBases(
   description: GuestDescription,
@@ -24,7 +24,9 @@ export function* withAllowedBases(
     const bases = [...disk.bases];
     for (const base of detectedBases) {
       const naming = withBackingFile(domain, disk.file, base);
-      if ((yield* tryCall<void>((done) => checkXmlAllowed(naming, done))).ok) bases.push(base);
+      const verdict = yield* tryCall<void>((done) => checkXmlAllowed(naming, done));
+      if (!verdict.ok) break;
+      bases.push(base);
     }
     copied.push({ ...disk, bases });
   }

@@ -12,7 +12,7 @@ import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.t
 import type { TargetOverwriteEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps, trySteps } from '../../../util/steps.ts';
 import { isHang } from '../../storage/failed-reads.ts';
-import { findVolume, readVolumeSamples } from '../volumes/inspect.ts';
+import { findUserOf, findVolume, readVolumeSamples } from '../volumes/inspect.ts';
 import { decide } from './decide.ts';
 import { applyImageChanges } from './image-changes.ts';
 
@@ -36,9 +36,16 @@ export function* examineTargets(
   let otherVmVolumes: readonly UsedVolume[] | undefined;
   const { sourceVolumes } = description.launch;
   const reusableFileCandidates = copied.flatMap(listReusableFileCandidates);
-  const fingerprints = yield* call<ImageFingerprints>((done) =>
-    files.sample(reusableFileCandidates, done),
+  const fingerprints = new Map(
+    yield* call<ImageFingerprints>((done) => files.sample(reusableFileCandidates, done)),
   );
+  // An overlay on another VM's disk would be corrupt after that VM's next start.
+  for (const { file, likeness } of copied.flatMap(({ bases }) => bases)) {
+    if (fingerprints.get(file) !== likeness || logged === undefined) continue;
+    otherVmVolumes ??= yield* logged.volumesOfOtherVms();
+    const written = otherVmVolumes.filter(({ isWritten }) => isWritten);
+    if ((yield* findUserOf(volumes, file, written)) !== undefined) fingerprints.delete(file);
+  }
   const evidence = new Map<string, TargetOverwriteEvidence>();
   for (const disk of copied) {
     const [file] = yield* decide(host, (view) =>

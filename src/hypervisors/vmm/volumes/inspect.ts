@@ -5,13 +5,29 @@ import type {
   IdentifiedVolume,
   ProbeTokenPurpose,
   SampleDepth,
+  UsedVolume,
   VolumeInspector,
   VolumeSamples,
 } from '../../../ports/volumes.ts';
+import { mayBeUsedVolume } from '../../../protocols/volumes/identity.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 
 export function findVolume(host: VolumeInspector, file: string): Steps<FoundVolume | null> {
   return call((done) => host.find(file, done));
+}
+
+/** The first of the `used` volumes that this host's `file` may be. */
+export function* findUserOf(
+  host: VolumeInspector,
+  file: string,
+  used: readonly UsedVolume[],
+): Steps<UsedVolume | undefined> {
+  const found = yield* findVolume(host, file);
+  return used.find(
+    (each) =>
+      (each.file === file && each.isIdentifiedByLocalPath) ||
+      (found !== null && each.identity !== null && mayBeUsedVolume(found, each.identity, true)),
+  );
 }
 
 /** False if that cannot be told cheaply. `localId` is from an earlier `findVolume`. */

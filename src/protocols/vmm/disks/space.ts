@@ -186,7 +186,9 @@ function takesSpace({ file, hasMedium }: TargetImage, files: ImageFileQueries): 
 /** By how much the target's file will still grow. */
 function remainingGrowthBytes(target: TargetImage, files: ImageFileQueries): number {
   const { disk, base, holds } = target;
-  const wantedBytes = base === null && holds !== 'departure' ? disk.usedBytes : disk.topBytes;
+  // On a deeper base, the layers between it and the top are written too.
+  const needsOnlyTop = holds === 'departure' || (base !== null && base === disk.bases[0]);
+  const wantedBytes = needsOnlyTop ? disk.topBytes : disk.usedBytes;
   return Math.max(0, wantedBytes - usedBytesOf([target], files));
 }
 
