@@ -2,6 +2,8 @@
 
 #include <linux/if_tun.h>
 #include <net/if.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -44,6 +46,15 @@ Napi::Value SendDatagram(const Napi::CallbackInfo& info) {
   return Napi::Boolean::New(info.Env(), sent >= 0);
 }
 
+// setCongestionControl(socket, name): returns whether the kernel accepted that TCP algorithm.
+Napi::Value SetCongestionControl(const Napi::CallbackInfo& info) {
+  const std::string name = info[1].As<Napi::String>();
+  const auto size = static_cast<socklen_t>(name.size());
+  const int status =
+      setsockopt(Descriptor(info[0]), IPPROTO_TCP, TCP_CONGESTION, name.data(), size);
+  return Napi::Boolean::New(info.Env(), status == 0);
+}
+
 // attachTap(fd, name, isMultiqueue, hasVnetHeader): makes a descriptor of /dev/net/tun a queue of
 // that tap, which is created unless it exists. Returns the name, in which the kernel replaces %d.
 Napi::Value AttachTap(const Napi::CallbackInfo& info) {
@@ -64,6 +75,7 @@ Napi::Value AttachTap(const Napi::CallbackInfo& info) {
 void RegisterSockets(Napi::Env env, Napi::Object exports) {
   exports.Set("sendDescriptor", Napi::Function::New<SendDescriptor>(env));
   exports.Set("sendDatagram", Napi::Function::New<SendDatagram>(env));
+  exports.Set("setCongestionControl", Napi::Function::New<SetCongestionControl>(env));
   exports.Set("attachTap", Napi::Function::New<AttachTap>(env));
 }
 

@@ -11,7 +11,7 @@ import type { Completion, DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
 import type { Region } from './memory.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
-import type { HostPort, RefusedConnections } from './transport/control.ts';
+import type { CongestionControl, HostPort, RefusedConnections } from './transport/control.ts';
 import type { PageSharing } from './transport/page-sharing.ts';
 import type { PipeListener, PipeOptions, PipeReader, PipeWriter } from './transport/pipes.ts';
 import type { SharedStorage } from './transport/storage.ts';
@@ -59,9 +59,6 @@ export interface BulkTransport {
   /** Stops the native threads, closes all sockets and frees the transfer buffers. Idempotent. */
   close(): void;
 }
-
-/** The TCP congestion control algorithms, by their names in Linux. */
-export type CongestionControl = 'cubic' | 'reno' | 'bbr';
 
 export interface BulkDialOptions {
   readonly address: HostPort;

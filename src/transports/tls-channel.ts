@@ -1,8 +1,10 @@
 /** One authenticated control connection, which carries frames. */
 import type { TLSSocket } from 'node:tls';
-import type { ControlChannel, ControlEvent } from '../ports/transport.ts';
+import { sockets } from '../native/sockets.ts';
+import type { CongestionControl, ControlChannel, ControlEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
+import { descriptorOf } from '../util/socket-descriptor.ts';
 import { encodeFrame, FrameDecoder } from './frame-decoder.ts';
 
 const EXPORTER_LABEL = 'EXPORTER-dwcp-link';
@@ -62,6 +64,10 @@ export class TlsChannel implements ControlChannel {
     if (this.#socket.writableLength + bytes.length > this.#limits.maxBufferedBytes) return 'full';
     this.#socket.write(bytes);
     return 'accepted';
+  }
+
+  setCongestionControl(name: CongestionControl): void {
+    sockets.setCongestionControl(descriptorOf(this.#socket), name);
   }
 
   close(): void {

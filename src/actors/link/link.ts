@@ -329,7 +329,10 @@ export class Link {
     session.established = { agreement, bulk, streams, routing, watch };
     watch.route({ own: session.firstOffer, peer: agreement.peerNetwork }, context);
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
-    this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
+    this.#modeController.begin(
+      { control: session.channel, bulk, streams, takeRttSampleUs },
+      context,
+    );
   }
 
   #onStreamJoin(join: StreamJoin, context: LinkContext): void {

@@ -3,7 +3,7 @@
 import type { dwcp } from '#wire';
 import type { LinkModeChange } from '../../api.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
-import type { BulkLink } from '../../ports/transport.ts';
+import type { BulkLink, ControlChannel } from '../../ports/transport.ts';
 import { ChunkTuner } from '../../protocols/link/chunk-tuner.ts';
 import type { LinkBandwidthLimit } from '../../protocols/link/encoding.ts';
 import { DEFAULT_MODE_THRESHOLDS, ModeClassifier } from '../../protocols/link/mode-classifier.ts';
@@ -40,6 +40,8 @@ export interface LinkModesOptions {
 }
 
 interface MeasuredConnection {
+  /** It carries the digests of a verification, which cubic would hold up on a lossy path. */
+  readonly control: ControlChannel;
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
   readonly takeRttSampleUs: () => number | null;
@@ -118,6 +120,7 @@ export class LinkModeController {
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
   begin(activeTransport: MeasuredConnection, context: LinkContext): void {
     this.#activeTransport = activeTransport;
+    activeTransport.control.setCongestionControl?.(this.#settings.congestionControl);
     this.#peerModeView = null;
     this.#lastSentModeViewKey = null;
     this.#meter.reset();
@@ -368,6 +371,7 @@ export class LinkModeController {
     switch (step) {
       case 'transport':
         this.#chunkTuner = new ChunkTuner(settings.chunk);
+        this.#activeTransport?.control.setCongestionControl?.(settings.congestionControl);
         return this.#applyLinkSettings(bulk, settings);
       case 'codecs':
         this.codecSelector.set({ mode });

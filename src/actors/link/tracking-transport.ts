@@ -1,4 +1,5 @@
 import type {
+  CongestionControl,
   ControlChannel,
   ControlEvent,
   ControlListener,
@@ -92,6 +93,10 @@ class TrackedChannel implements ControlChannel {
 
   send(frame: Uint8Array): 'accepted' | 'full' | 'closed' {
     return this.#inner.send(frame);
+  }
+
+  setCongestionControl(name: CongestionControl): void {
+    this.#inner.setCongestionControl?.(name);
   }
 
   close(): void {

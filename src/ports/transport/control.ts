@@ -36,6 +36,9 @@ export interface ControlListener {
   close(): void;
 }
 
+/** The TCP congestion control algorithms, by their names in Linux. */
+export type CongestionControl = 'cubic' | 'reno' | 'bbr';
+
 export interface ControlChannel {
   /** Node id from the peer's verified certificate. */
   readonly peer: string;
@@ -51,6 +54,8 @@ export interface ControlChannel {
    * treats the link as lost.
    */
   send(frame: Uint8Array): 'accepted' | 'full' | 'closed';
+  /** Keeps the present algorithm if the kernel lacks this one. Absent if unsupported. */
+  setCongestionControl?(name: CongestionControl): void;
   close(): void;
 }
 

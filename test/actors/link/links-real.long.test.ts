@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { after, before, test } from 'node:test';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost } from '../../../src/actors/host/system.ts';
@@ -76,7 +77,8 @@ async function start(
       bulk,
       streams,
       mode: 'datacenter',
-      congestionControl: 'cubic',
+      // No kernel has it as its default.
+      congestionControl: 'reno',
       windowBytes: 2 ** 25,
       chunkBytes: 2 ** 18,
       log: ({ streams: count }, reason) => {
@@ -110,6 +112,8 @@ test("two nodes connect over TLS and native streams, exchange messages, and dete
   await until(() => streamsOf(a) === 3 && streamsOf(b) === 3, 'both ends have three streams', {
     seen,
   });
+  const filter = ['state', 'established', 'dport', `${b.ports.controlPort}`];
+  assert.match(execFileSync('ss', ['-Htin', ...filter], { encoding: 'utf8' }), /\breno\b/);
   for (let count = 0; count < 10; count += 1) {
     lastUp(a)?.send({ from: `a${count}`, to: 'node' });
     lastUp(b)?.send({ from: `b${count}`, to: 'node' });
