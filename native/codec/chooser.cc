@@ -68,8 +68,8 @@ constexpr double kBusyShare = 0.75;
 constexpr double kReserveChunks = 4;
 // Below this rate, the backlog lasts long enough to decide the codec by itself.
 constexpr double kSlowLinkRate = 20e6;
-// LZ4 pays on a wire that it can fill with this share of one core.
-constexpr double kLz4CoreShare = 0.5;
+// Building a chunk takes about as long as compressing it.
+constexpr double kTypicalChunkRate = kLz4.rate / 2;
 // One thread of zstd can fill a link below this rate.
 constexpr double kZstdOutputRate = kZstd1.rate / kZstd1.ratio;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
@@ -107,11 +107,10 @@ CodecChooser::Estimate CodecChooser::Of(size_t step) const {
   return {lz4_rate * typical.rate / kLz4.rate, std::min(ratio, kRatioMax)};
 }
 
-// On a wire that LZ4 cannot always fill, uncompressed chunks take turns with compressed ones.
+// On a wire that one core's LZ4 cannot fill, uncompressed chunks take turns with compressed ones.
 size_t CodecChooser::CheapestStep() const {
   const auto measured = static_cast<double>(policy_.lz4_bytes_per_sec);
-  const double lz4_rate = measured > 0 ? measured : kLz4.rate;
-  return wire_rate_ > kLz4CoreShare * lz4_rate ? 0 : kLz4Step;
+  return wire_rate_ > (measured > 0 ? measured : kTypicalChunkRate) ? 0 : kLz4Step;
 }
 
 size_t CodecChooser::BestStep() const {

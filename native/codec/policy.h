@@ -33,8 +33,8 @@ struct CodecPolicy {
   bool peer_reads_chains = true;  // a relay does not
   // kAdaptive only: the rate from which the chooser starts. 0 keeps its present estimate.
   uint64_t wire_bytes_per_sec = 0;
-  // kAdaptive only: the bytes of pages that LZ4 takes in a second of this host's processor time, as
-  // measured apart from any transfer. 0 assumes a typical processor.
+  // kAdaptive only: the bytes of pages that one of this host's cores builds into LZ4 chunks in a
+  // second, as measured apart from any transfer. 0 assumes a typical processor.
   uint64_t lz4_bytes_per_sec = 0;
 };
 

@@ -214,7 +214,7 @@ test("what counts as a slow link follows from the measured rate of the host's pr
     for (let i = 0; i < 200; i += 1) chooser.encoded(MIB, lz4.cpuUs / 0.02, lz4);
     return chooser.best().codec;
   };
-  assert.deepEqual([900e6, 2000e6].map(codecWith), ['none', 'lz4']);
+  assert.deepEqual([450e6, 1000e6].map(codecWith), ['none', 'lz4']);
 });
 
 test('a two-second stall of the host does not drop the codec below zstd level 3', () => {
