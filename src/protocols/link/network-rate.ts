@@ -16,12 +16,15 @@ const SLOW_RATE_SAMPLES_MIN = 4;
 const RATE_TTL_US = 600_000_000;
 /** Two rates that differ by less than this share count as the same. */
 const SAME_RATE_TOLERANCE_FRACTION = 0.2;
+/** This many slow samples of a saturated link, with no fast one between them, need not agree. */
+const UNSTEADY_SLOW_SAMPLES_MIN = 5;
 
 export class NetworkRateEstimator {
   readonly #isSlow: (bytesPerSec: number) => boolean;
   #bytesPerSec: number | null = null;
   #freshUntilUs = 0;
   #previousSample: MeasurementBounds = { lowerBound: null, upperBound: null };
+  #slowUpperBounds: number[] = [];
 
   /** `isSlow` says whether a network of that rate would hold this host's encoders back. */
   constructor(isSlow: (bytesPerSec: number) => boolean) {
@@ -84,6 +87,8 @@ export class NetworkRateEstimator {
     ) {
       return this.#updateRate(sample.upperBound, nowUs);
     }
+    const unsteadyRate = this.#takeUnsteadySlowRate(sample);
+    if (unsteadyRate !== null) return this.#updateRate(unsteadyRate, nowUs);
     const lowerBoundBytesPerSec = Math.min(sample.lowerBound ?? 0, previous.lowerBound ?? 0);
     if (
       this.#bytesPerSec === null
@@ -92,6 +97,18 @@ export class NetworkRateEstimator {
     ) {
       this.#updateRate(lowerBoundBytesPerSec, nowUs);
     }
+  }
+
+  /**
+   * A busy host can miss its probe, and then seldom saturates even a slow network twice in a row.
+   * Its link would stay raw for good.
+   */
+  #takeUnsteadySlowRate({ lowerBound, upperBound }: MeasurementBounds): number | null {
+    const isKnownSlow = this.#bytesPerSec !== null && this.#isSlow(this.#bytesPerSec);
+    if (isKnownSlow || !this.#isSlow(lowerBound ?? 0)) this.#slowUpperBounds = [];
+    else if (upperBound !== null) this.#slowUpperBounds.push(upperBound);
+    if (this.#slowUpperBounds.length < UNSTEADY_SLOW_SAMPLES_MIN) return null;
+    return Math.max(...this.#slowUpperBounds.splice(0));
   }
 
   #updateRate(bytesPerSec: number, nowUs: number): void {

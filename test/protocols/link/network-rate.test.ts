@@ -92,3 +92,15 @@ test('a link with little to send is not estimated as slow', () => {
   sample(network, false, 900, 800);
   assert.equal(network.bytesPerSec, 800e6);
 });
+
+test('a busy host finds a slow network by scattered samples, unless a fast one comes between', () => {
+  const rateAfter = (betweenMegabytes: number): number | null => {
+    const network = new NetworkRateEstimator(isSlow);
+    for (const rate of [60, 110, 80, 118, 70]) {
+      sample(network, true, rate);
+      sample(network, false, betweenMegabytes);
+    }
+    return network.bytesPerSec;
+  };
+  assert.deepEqual([40, 900].map(rateAfter), [118e6, null]);
+});
