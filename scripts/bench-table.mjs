@@ -53,7 +53,7 @@ function readmeTable({ commit, machine, results }) {
     '|---|---|--:|--:|--:|',
     ...rows,
     '',
-    `The command's wall time, as a median. QEMU ${qemuVersions(results)}, ${circumstances(machine, commit)}`,
+    `The command's wall time, from one run or as a median of three. QEMU ${qemuVersions(results)}, ${circumstances(machine, commit)}`,
   ].join('\n');
 }
 
