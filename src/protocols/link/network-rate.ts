@@ -101,7 +101,7 @@ export class NetworkRateEstimator {
 
   /**
    * A busy host can miss its probe, and then seldom saturates even a slow network twice in a row.
-   * Its link would stay raw for good.
+   * Its link would then never compress.
    */
   #takeUnsteadySlowRate({ lowerBound, upperBound }: MeasurementBounds): number | null {
     const isKnownSlow = this.#bytesPerSec !== null && this.#isSlow(this.#bytesPerSec);
